@@ -74,7 +74,6 @@ async def _load(folder: str, ledger: Ledger) -> Writer:
     """Writes to the API and to the application until just before the power is cut."""
     config = ClientConfig.from_kubeconfig(str(Path(folder, "kubeconfig")))
     writer = Writer(config, system_seams(), "default")
-    writer.prefix = f"write-{time.time():.0f}"
     async with alongside(writer.run(), ledger.run()):
         await asyncio.sleep(LOAD_S)
         await asyncio.to_thread(power_cut, folder)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import time
 from dataclasses import dataclass, field
 from typing import Any
@@ -54,7 +55,7 @@ class Writer:
     """Creates numbered ConfigMaps one after the other, and remembers which were acknowledged.
 
     An attempt whose outcome is unknown is tried again under the same name: AlreadyExists then
-    means that it had been written.
+    means that it had been written. So no two writers use the same names.
     """
 
     def __init__(self, config: ClientConfig, seams: Seams, namespace: str) -> None:
@@ -62,18 +63,18 @@ class Writer:
         self._namespace = namespace
         self.outages = Outages()
         self.acknowledged: list[str] = []
-        self.prefix = "write"
+        self._prefix = f"write-{secrets.token_hex(4)}"
 
-    async def run(self) -> None:
+    async def run(self, period_s: float = PERIOD_S) -> None:
         number = 0
         while True:
-            name = f"{self.prefix}-{number:06d}"
+            name = f"{self._prefix}-{number:06d}"
             error = await self._attempt(name)
             self.outages.record(error)
             if error is None:
                 self.acknowledged.append(name)
                 number += 1
-            await asyncio.sleep(PERIOD_S)
+            await asyncio.sleep(period_s)
 
     async def _attempt(self, name: str) -> str | None:
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}

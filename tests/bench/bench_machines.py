@@ -3,26 +3,30 @@ head was lost.
 
 usage: scripts/bench machines [--machines 3] [--repetitions 5] [--only kills,cut,machine,head]
 
-The machines are namespaces of this one (root is needed), with Ray's own settings.
+The machines are namespaces of this one (root is needed), with Ray's own settings. The exit code is
+1 if an acknowledged write was lost, or the cluster did not recover.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import os
 import statistics
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from figures import tell
 
 from cluster.chaos import targets
+from cluster.chaos.verdict import percentile
+from cluster.faults.smoke import NAMESPACE
 from cluster.testing import hosts
 
 LONGEST_S = 900.0
@@ -37,6 +41,7 @@ KILLED = (
 )
 """Names of `cluster.faults.nemeses`."""
 APPLICATION = Path(__file__).parents[2] / "examples/guestbook/guestbook.yaml"
+WRITING = Path(__file__).with_name("writing.py")
 RAYKUBE = str(Path(sys.executable).with_name("raykube"))
 WEB = """
 apiVersion: apps/v1
@@ -57,6 +62,34 @@ spec:
 """
 
 
+class Figures:
+    """What was measured so far."""
+
+    def __init__(self) -> None:
+        self._seconds: dict[str, list[float]] = defaultdict(list)
+        self.acknowledged = self.lost = 0
+        self.failures: list[str] = []
+
+    def took(self, name: str, seconds: float) -> None:
+        self._seconds[name].append(seconds)
+        print(f"{name} ({len(self._seconds[name])}): {seconds:.2f} s", file=sys.stderr)
+
+    def count(self, writes: dict[str, Any]) -> None:
+        self.acknowledged += writes["acknowledged_writes"]
+        self.lost += writes["lost"]
+
+    def failed(self, what: str) -> None:
+        self.failures.append(what)
+        print(f"FAILED: {what}", file=sys.stderr)
+
+    def tell(self) -> None:
+        for name, values in self._seconds.items():
+            p99 = round(percentile(sorted(values), 99), 2)
+            tell(name, "s", statistics.median(values), None, p99=p99, repetitions=len(values))
+        tell("acknowledged writes lost", "writes", self.lost, None, of=self.acknowledged)
+        tell("failures", "faults", len(self.failures), None, which=self.failures)
+
+
 class Person:
     """At the first machine."""
 
@@ -66,13 +99,17 @@ class Person:
         own = {"RAYKUBE_HOME": f"{machines.disk}/home", "KUBECONFIG": f"{machines.disk}/config"}
         self._environment = machines.environment | own
 
+    def start(self, *command: str) -> subprocess.Popen[str]:
+        inside, pipe = [*self._machines.inside(1), *command], subprocess.PIPE
+        return subprocess.Popen(
+            inside, env=self._environment, stdin=pipe, stdout=pipe, stderr=pipe, text=True
+        )
+
     def run(self, *command: str, given: str = "") -> str:
         """What it prints; "" if it fails."""
-        inside = [*self._machines.inside(1), *command]
-        done = subprocess.run(
-            inside, env=self._environment, input=given, capture_output=True, text=True, check=False
-        )
-        return "" if done.returncode else done.stdout or "done"
+        process = self.start(*command)
+        printed, _ = process.communicate(given)
+        return "" if process.returncode else printed or "done"
 
     def listed(self, kind: str) -> list[dict[str, Any]]:
         found = self.run("kubectl", "get", kind, "-o", "json", "--request-timeout=3s")
@@ -108,103 +145,82 @@ def until(check: Callable[[], bool]) -> float:
     while not check():
         if time.monotonic() - begun_s > LONGEST_S:
             raise TimeoutError(f"nothing after {LONGEST_S:.0f} s")
-        time.sleep(0.5)
+        time.sleep(1)
     return time.monotonic() - begun_s
 
 
-def kills(person: Person, _machines: hosts.Hosts, figures: dict[str, list[float]]) -> None:
+def kills(person: Person, _machines: hosts.Hosts, figures: Figures) -> None:
     """Each component once, while clients write."""
     smoke = [sys.executable, "-m", "cluster.faults.smoke", person.folder, str(APPLICATION)]
-    for line in map(json.loads, person.run(*smoke, *KILLED).splitlines()):
+    note_kills(*person.start(*smoke, *KILLED).communicate(), figures)
+
+
+def note_kills(printed: str, errors: str, figures: Figures) -> None:
+    """What `cluster.faults.smoke` has said, also if it failed."""
+    lines = [*map(json.loads, printed.splitlines())]
+    for line in lines:
         if "lost" in line:
-            figures.setdefault("acknowledged writes lost", []).append(line["lost"])
-            continue
-        for figure, name in (("whole_again_s", "all ready"), ("writes_gap_s", "no write")):
-            seconds = line.get(figure)
-            figures.setdefault(f"{line['fault']} killed: {name}", []).append(
-                LONGEST_S if seconds is None else seconds
-            )
+            figures.count(line)
+        elif line.get("whole_again_s") is None:
+            figures.failed(json.dumps(line))
+        else:
+            figures.took(f"{line['fault']} killed: all ready", line["whole_again_s"])
+            figures.took(f"{line['fault']} killed: no write", line["writes_gap_s"])
+    if not any("lost" in line for line in lines):
+        figures.failed(f"whether writes were lost is not known: {errors[-1000:]}")
 
 
-def cut(person: Person, machines: hosts.Hosts, figures: dict[str, list[float]]) -> None:
+def cut(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
     """The links of the machine that has the store's leader, if it is not the one of the client."""
-    number = person.leader_machine()
-    if number == 1:
-        person.run(RAYKUBE, "kill", "store-0")
-        until(lambda: person.leader_machine() > 1)
-        number = person.leader_machine()
-    refused = _while_writing(person, figures, lambda: _cut(person, machines, number))
-    figures.setdefault("links of the store's leader cut: no write", []).append(refused)
+    while (number := person.leader_machine()) <= 1:
+        person.run(RAYKUBE, "kill", "store-0", "--hold", "3s")
+        until(lambda: person.leader_machine() > 1 and person.is_whole())
+    with _writing(person, figures, "links of the store's leader cut"):
+        machines.link(number, "down")
+        time.sleep(CUT_S)
+        machines.link(number, "up")
+        until(person.is_whole)
 
 
-def _cut(person: Person, machines: hosts.Hosts, number: int) -> None:
-    machines.link(number, "down")
-    time.sleep(CUT_S)
-    machines.link(number, "up")
-    until(person.is_whole)
-
-
-def machine(person: Person, machines: hosts.Hosts, figures: dict[str, list[float]]) -> None:
+def machine(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
     """Lose one and get it back."""
-    person.run("kubectl", "delete", "pod", "-l", "app=web", "--now")
-    until(lambda: "node-2" in person.places())
-    refused = _while_writing(person, figures, lambda: _lose_machine(person, machines, figures))
-    figures.setdefault("machine lost: no write", []).append(refused)
+    while "node-2" not in person.places():
+        person.run("kubectl", "delete", "pod", "-l", "app=web", "--now")
+        until(lambda: bool(person.places()))
+    with _writing(person, figures, "machine lost"):
+        machines.power_off(3)
+        replaced_s = until(lambda: bool(person.places() - {"node-2"}))
+        until(lambda: all(node["metadata"]["name"] != "node-2" for node in person.listed("nodes")))
+    figures.took("machine lost: replacement pod running", replaced_s)
     machines.power_on(3)
-    joined_s = until(lambda: person.is_ready("node-2"))
-    figures.setdefault("machine joined to node Ready", []).append(joined_s)
+    figures.took("machine joined: node Ready", until(lambda: person.is_ready("node-2")))
 
 
-def _lose_machine(person: Person, machines: hosts.Hosts, figures: dict[str, list[float]]) -> None:
-    machines.power_off(3)
-    lost_s = until(lambda: bool(person.places() - {"node-2"}))
-    figures.setdefault("machine lost to replacement pod running", []).append(lost_s)
-    until(lambda: all(node["metadata"]["name"] != "node-2" for node in person.listed("nodes")))
-
-
-def head(person: Person, machines: hosts.Hosts, figures: dict[str, list[float]]) -> None:
+def head(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
     """Lose Ray's head, and start Ray on that machine again with the same data."""
-    begun_s = time.monotonic()
-    refused = _while_writing(person, figures, lambda: _lose_head(person, machines))
-    figures.setdefault("head lost to all ready", []).append(time.monotonic() - begun_s)
-    figures.setdefault("head lost: writes refused", []).append(refused)
+    with _writing(person, figures, "head lost"):
+        begun_s = time.monotonic()
+        machines.kill_ray_head()
+        time.sleep(10)
+        machines.restart_ray(1)
+        until(person.is_whole)
+        figures.took("head lost: all ready", time.monotonic() - begun_s)
 
 
-def _lose_head(person: Person, machines: hosts.Hosts) -> None:
-    machines.kill_ray_head()
-    time.sleep(10)
-    machines.restart_ray(1)
-    until(person.is_whole)
-
-
-def _while_writing(
-    person: Person, figures: dict[str, list[float]], work: Callable[[], None]
-) -> float:
-    """The longest time without an accepted write. All that was accepted has to be there after."""
-    ended, refused, accepted = threading.Event(), [0.0], set[str]()
-    writing = threading.Thread(target=_write, args=(person, ended, refused, accepted))
-    writing.start()
-    try:
-        work()
-    finally:
-        ended.set()
-        writing.join()
-    found = {each["metadata"]["name"] for each in person.listed("configmaps")}
-    figures.setdefault("acknowledged writes lost", []).append(len(accepted - found))
-    return refused[0]
-
-
-def _write(
-    person: Person, ended: threading.Event, longest: list[float], accepted: set[str]
-) -> None:
-    """`longest`: how long no write was accepted."""
-    accepted_s = time.monotonic()
-    while not ended.is_set():
-        name = f"written-{time.monotonic_ns()}"
-        if person.run("kubectl", "create", "configmap", name, "--request-timeout=3s"):
-            accepted.add(name)
-            now_s = time.monotonic()
-            longest[0], accepted_s = max(longest[0], now_s - accepted_s), now_s
+@contextlib.contextmanager
+def _writing(person: Person, figures: Figures, fault: str) -> Iterator[None]:
+    """All that was acknowledged meanwhile has to be there afterwards."""
+    kubeconfig = f"{person.folder}/kubeconfig"
+    with person.start(sys.executable, str(WRITING), kubeconfig, NAMESPACE) as writer:
+        assert writer.stdout is not None
+        writer.stdout.readline()
+        yield
+        printed, errors = writer.communicate()
+    if writer.returncode:
+        figures.failed(f"{fault}: whether writes were lost is not known: {errors[-1000:]}")
+        return
+    figures.count(writes := json.loads(printed))
+    figures.took(f"{fault}: no write", writes["writes_gap_s"])
 
 
 PARTS = {"kills": kills, "cut": cut, "machine": machine, "head": head}
@@ -218,17 +234,15 @@ def main() -> int:
     given = parser.parse_args()
     if os.geteuid() != 0:
         parser.error("root is needed to make network namespaces")
-    figures: dict[str, list[float]] = {}
+    figures = Figures()
     try:
         measure(given, figures)
     finally:
-        for name, values in figures.items():
-            median, worst = statistics.median(values), max(values)
-            tell(name, "s", median, None, worst=worst, repetitions=len(values))
-    return 0
+        figures.tell()
+    return 1 if figures.lost or figures.failures else 0
 
 
-def measure(given: argparse.Namespace, figures: dict[str, list[float]]) -> None:
+def measure(given: argparse.Namespace, figures: Figures) -> None:
     """Ctrl-C ends it with the figures so far."""
     with hosts.quick(given.machines, keep_head=True) as machines:
         person = Person(machines)
@@ -236,8 +250,10 @@ def measure(given: argparse.Namespace, figures: dict[str, list[float]]) -> None:
         if not person.run(RAYKUBE, "up", *options, "--wait", "10m"):
             raise SystemExit("raykube up failed")
         person.run("kubectl", "apply", "-f", "-", given=WEB)
+        person.run("kubectl", "create", "namespace", NAMESPACE)
         for part in given.only.split(","):
             for _ in range(given.repetitions):
+                until(person.is_whole)
                 PARTS[part](person, machines, figures)
         person.run(RAYKUBE, "down")
 
