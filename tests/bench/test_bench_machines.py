@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import importlib
 import json
+from pathlib import Path
+from typing import Any
 
-from bench_machines import Figures, note_kills
+import pytest
 
 
-def noted(*lines: dict[str, object], errors: str = "") -> Figures:
-    note_kills("\n".join(map(json.dumps, lines)), errors, figures := Figures())
+def noted(*lines: dict[str, object], errors: str = "") -> Any:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(Path(__file__).parent)
+        bench = importlib.import_module("bench_machines")
+    bench.note_kills("\n".join(map(json.dumps, lines)), errors, figures := bench.Figures())
     return figures
 
 

@@ -33,7 +33,7 @@ async def main(kubeconfig: str, namespace: str) -> None:
 async def _next_write(writer: Writer) -> None:
     now_s = time.monotonic()
     async with asyncio.timeout(PATIENCE_S):
-        while writer.outages.last_success < now_s:  # noqa: ASYNC110 - it has no event for that
+        while writer.outages.last_success < now_s:
             await asyncio.sleep(PERIOD_S)
 
 
