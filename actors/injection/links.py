@@ -16,8 +16,9 @@ import ssl
 import stat
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, cast
+from weakref import WeakSet
 
 from actors.injection.relay import Relay
 from actors.seams.network import Network, ProtocolFactory
@@ -27,7 +28,7 @@ Address = tuple[str, int]
 RETRANSMISSION_S = 0.2
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class LinkRule:
     """What happens to data on links to these addresses, each way."""
 
@@ -38,13 +39,21 @@ class LinkRule:
     loss: float = 0.0
     """The share of pieces that are lost once."""
     bytes_per_s: float = 0.0
-    """0: as many as the link carries."""
+    """For all of these links together. 0: as many as they carry."""
+    _free_s: dict[str, float] = field(default_factory=dict, init=False)
+    """By direction: when all that was sent has passed."""
 
-    def late_s(self, size_bytes: int, randomness: random.Random) -> float:
+    def late_s(self, randomness: random.Random) -> float:
         lost = randomness.random() < self.loss
-        narrow_s = size_bytes / self.bytes_per_s if self.bytes_per_s else 0.0
-        jitter_s = randomness.uniform(0.0, self.jitter_s)
-        return self.delay_s + jitter_s + lost * RETRANSMISSION_S + narrow_s
+        return self.delay_s + randomness.uniform(0.0, self.jitter_s) + lost * RETRANSMISSION_S
+
+    def queue(self, size_bytes: int, direction: str, now_s: float) -> float:
+        """The seconds until these bytes have passed, behind those that were sent before."""
+        if not self.bytes_per_s:
+            return 0.0
+        begin_s = max(now_s, self._free_s.get(direction, now_s))
+        self._free_s[direction] = begin_s + size_bytes / self.bytes_per_s
+        return self._free_s[direction] - now_s
 
 
 class LinkFaults:
@@ -53,6 +62,7 @@ class LinkFaults:
     def __init__(self, connect: Callable[..., Any]) -> None:
         self._connect = connect
         self._rules: list[LinkRule] = []
+        self._links = WeakSet[SlowLink]()
         self._changed = asyncio.Event()
         self.randomness = random.Random()
 
@@ -70,6 +80,8 @@ class LinkFaults:
         def undo() -> None:
             self._rules.remove(rule)
             self._changed.set()
+            for link in [*self._links]:
+                link.mend()
 
         self._rules.append(rule)
         try:
@@ -101,6 +113,7 @@ class LinkFaults:
             )
             return found
         link = SlowLink(address, cast(asyncio.Protocol, factory()), self)
+        self._links.add(link)
         await self._connect(host, port, lambda: link, tls=tls, server_name=server_name)
         return cast(asyncio.Transport, link), link.protocol
 
@@ -124,6 +137,10 @@ class Lane:
             self.empty.clear()
             self._arrive()
 
+    def flush(self) -> None:
+        self._under_way = deque((0.0, data) for _, data in self._under_way)
+        self._arrive()
+
     def _arrive(self) -> None:
         loop = asyncio.get_running_loop()
         while self._under_way and self._under_way[0][0] <= loop.time():
@@ -145,19 +162,26 @@ class SlowLink(Relay):
         self._in, self._out = Lane(self._deliver), Lane(self._send)
         self._tasks = Tasks()
 
-    def _late_s(self, data: bytes) -> float:
-        rules = self._faults.rules(self._address)
-        return sum(rule.late_s(len(data), self._faults.randomness) for rule in rules)
+    def _late_s(self, data: bytes, direction: str) -> float:
+        rules, now_s = self._faults.rules(self._address), asyncio.get_running_loop().time()
+        queued_s = max((rule.queue(len(data), direction, now_s) for rule in rules), default=0.0)
+        return queued_s + sum(rule.late_s(self._faults.randomness) for rule in rules)
+
+    def mend(self) -> None:
+        """After the last rule for its address has ended, what is under way arrives at once."""
+        if not self._faults.rules(self._address):
+            self._in.flush()
+            self._out.flush()
 
     def data_received(self, data: bytes) -> None:
-        self._in.put(bytes(data), self._late_s(data))
+        self._in.put(bytes(data), self._late_s(data, "in"))
 
     def _deliver(self, data: bytes) -> None:
         if not self._transport.is_closing():
             self.protocol.data_received(data)
 
     def write(self, data: bytes) -> None:
-        self._out.put(bytes(data), self._late_s(data))
+        self._out.put(bytes(data), self._late_s(data, "out"))
 
     def _send(self, data: bytes) -> None:
         if not self._transport.is_closing():

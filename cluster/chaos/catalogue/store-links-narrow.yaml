@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-links-narrow}
 spec:
-  description: The store's leader has 50 KiB/s for all that it sends and gets.
+  description: Links of the store's leader carry 50 KiB/s each way.
   faults:
   - action: Network
     target: {kind: store, leader: true}

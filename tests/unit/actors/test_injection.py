@@ -19,6 +19,7 @@ from actors.component import ActorSpec
 from actors.errors import ActorError
 from actors.hosts.local import LocalActor
 from actors.injection.inject import HEAL, inject
+from actors.injection.links import LinkRule
 from actors.seams import Seams, system_seams
 from actors.seams.disk import File
 
@@ -95,6 +96,29 @@ def test_a_slow_link_delivers_everything_late_and_in_order(seams: Seams) -> None
         assert time.monotonic() - begun_s >= 0.1  # there and back
         transport.close()
         heal(seams)
+        await listener.close()
+
+    asyncio.run(play())
+
+
+def test_pieces_on_a_narrow_link_wait_for_those_before_them() -> None:
+    rule = LinkRule(frozenset(), bytes_per_s=100)
+    assert [rule.queue(50, "out", now_s=0) for _ in range(3)] == [0.5, 1.0, 1.5]
+    assert rule.queue(50, "in", now_s=0) == 0.5
+    assert rule.queue(50, "out", now_s=10) == 0.5
+
+
+def test_what_waits_on_a_narrow_link_arrives_when_the_fault_ends(seams: Seams) -> None:
+    async def play() -> None:
+        listener = await seams.network.listen("127.0.0.1", 0, Echo)
+        settings = {"bytes_per_s": 1 / LONG_S, "to": [f"127.0.0.1:{listener.port}"]}
+        inject(seams, "links", settings, LONG_S)
+        transport, heard = await seams.network.connect("127.0.0.1", listener.port, Heard)
+        transport.write(b"hello")
+        assert transport.get_write_buffer_size() == 5
+        heal(seams)
+        assert await heard.data.get() == b"hello"
+        transport.close()
         await listener.close()
 
     asyncio.run(play())
