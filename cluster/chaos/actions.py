@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from actors.errors import ActorError
 from actors.seams import Randomness
-from cluster.chaos import draining, ray_faults, targets
+from cluster.chaos import draining, partitions, ray_faults, targets
 from cluster.chaos.components import Components
 from cluster.chaos.experiment import Fault, Target
 from cluster.client import Client, ClientError
@@ -65,9 +65,20 @@ class Actions:
         names = await self._chosen(fault.target)
         if fault.action == "KillRaylet":
             return await ray_faults.kill_raylets(self._components, names, fault.for_s)
+        if fault.shape and names:
+            await self._cut_among(fault, names)
+            return names
         for name in names:
             await self._break(fault, name)
         return names
+
+    async def _cut_among(self, fault: Fault, names: list[str]) -> None:
+        if len(names) < (fewest := partitions.FEWEST[fault.shape]):
+            raise ActorError(f"a {fault.shape} needs {fewest} components, and {len(names)} fit")
+        for name, others in partitions.cuts(fault.shape, names).items():
+            await self._components.break_links(
+                name, others, fault.settings, fault.for_s, one_way=True
+            )
 
     async def _chosen(self, target: Target) -> list[str]:
         if not target.of_pods:

@@ -1,22 +1,25 @@
-"""A user's own checks: an HTTP answer, a Prometheus query or a command, again and again while the
-experiment runs."""
+"""A user's own checks: an HTTP answer, a Prometheus query, a command or a Python function, again
+and again while the experiment runs."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import sys
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from http.client import HTTPException
 from typing import Any
 
 from cluster.chaos.experiment import Check
 
 SHOWN = 300
 READ_BYTES = 1 << 20
+PYTHON = (sys.executable, "-P", "-m", "cluster.chaos.python_check")
 
 
 @dataclass
@@ -59,7 +62,8 @@ class Asked:
             return await asyncio.to_thread(_request, self.check.http, self.check.timeout_s)
         if self.check.prometheus is not None:
             return await asyncio.to_thread(_query, self.check.prometheus, self.check.timeout_s)
-        return await _command(list(self.check.command), self.check.timeout_s)
+        command = [*PYTHON, self.check.python] if self.check.python else [*self.check.command]
+        return await _command(command, self.check.timeout_s)
 
 
 def _request(http: Mapping[str, Any], timeout_s: float) -> str:
@@ -68,8 +72,8 @@ def _request(http: Mapping[str, Any], timeout_s: float) -> str:
             status, body = answer.status, answer.read(READ_BYTES).decode(errors="replace")
     except urllib.error.HTTPError as error:
         status, body = error.code, ""
-    except OSError as error:
-        return str(error)
+    except (OSError, HTTPException) as error:
+        return _said(error)
     if status != http["status"]:
         return f"answered {status}"
     wanted = http.get("contains")
@@ -85,11 +89,15 @@ def _query(prometheus: Mapping[str, Any], timeout_s: float) -> str:
         has_result = bool(found["data"]["result"])
     except urllib.error.HTTPError as error:
         return f"answered {error.code}: {error.read(SHOWN).decode(errors='replace')}"
-    except OSError as error:
-        return str(error)
+    except (OSError, HTTPException) as error:
+        return _said(error)
     except (ValueError, KeyError, TypeError):
         return f"{url} is not answered as by Prometheus"
     return "" if has_result else "the query has no result"
+
+
+def _said(error: Exception) -> str:
+    return str(error) if isinstance(error, OSError) else f"no HTTP answer: {error!r}"[:SHOWN]
 
 
 async def _command(command: list[str], timeout_s: float) -> str:

@@ -50,6 +50,11 @@ spec:
                 properties:
                   clients: {type: integer, minimum: 1, maximum: 200, default: 6}
                   requestsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 60}
+                  writesPerSecond:
+                    description: Instead of requestsPerSecond, as many requests as it takes to have so many writes acknowledged.
+                    type: number
+                    minimum: 0.1
+                    maximum: 100000
                   watchers: {type: integer, minimum: 0, maximum: 1000, default: 2}
                   pods:
                     description: So many pods of a Deployment there. Every 2 s one of them is replaced, and all are asked through their Service, which they look up by name.
@@ -72,6 +77,10 @@ spec:
                     format: duration
                   longestPodStart:
                     description: The longest time from the creation of a pod of the load until it is ready.
+                    type: string
+                    format: duration
+                  p99Latency:
+                    description: The 99th percentile of the latency of the load's requests.
                     type: string
                     format: duration
                   recovery:
@@ -107,6 +116,10 @@ spec:
                       type: array
                       minItems: 1
                       items: {type: string}
+                    python:
+                      description: "FILE:FUNCTION. Holds unless it raises, or returns a false value other than None."
+                      type: string
+                      pattern: '^.+:\w+$'
                     every: {type: string, format: duration, default: 1s}
                     timeout: {type: string, format: duration, default: 5s}
                     longestOutage:
@@ -115,8 +128,8 @@ spec:
                       format: duration
                       default: 0s
                   x-kubernetes-validations:
-                  - rule: "[has(self.http), has(self.prometheus), has(self.command)].filter(x, x).size() == 1"
-                    message: give exactly one of http, prometheus and command
+                  - rule: "[has(self.http), has(self.prometheus), has(self.command), has(self.python)].filter(x, x).size() == 1"
+                    message: give exactly one of http, prometheus, command and python
               stopAfterOutage:
                 description: End everything if the load has had no answer for this long.
                 type: string
@@ -175,6 +188,10 @@ spec:
                         name: {type: string}
                         zone: {type: string}
                         leader: {type: boolean}
+                    shape:
+                      description: "For Partition: cuts among all that fit the target. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
+                      type: string
+                      enum: [Bridge, Ring]
                     oneWay:
                       description: "For Partition and Network: only connections that the target opens."
                       type: boolean
@@ -246,6 +263,8 @@ spec:
                     message: all actions need a target, but for KillRayHead, which has none
                   - rule: "!has(self.to) || self.action in ['Partition', 'Network']"
                     message: to belongs to the actions Partition and Network
+                  - rule: "!has(self.shape) || (self.action == 'Partition' && !has(self.to) && !self.oneWay)"
+                    message: shape belongs to the action Partition, without to and oneWay
                   - rule: "(self.action == 'Network') == has(self.network)"
                     message: network belongs to the action Network
                   - rule: "(self.action == 'Disk') == has(self.disk)"

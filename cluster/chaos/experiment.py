@@ -13,6 +13,9 @@ from cluster.machinery.cel.clock import parse_duration
 from cluster.machinery.customresources.documents import Documents
 from cluster.machinery.meta import Object
 
+SEEDS = 1 << 31
+MOST_TIMES = 100_000
+
 
 @dataclass(frozen=True)
 class Target:
@@ -50,11 +53,13 @@ class Fault:
     one_way: bool
     settings: Mapping[str, Any]
     """Of the action, as `actors.injection` takes them."""
+    shape: str = ""
+    """Of a partition among the targets: see `partitions`."""
 
 
 @dataclass(frozen=True)
 class Check:
-    """One of `http`, `prometheus` and `command` is given."""
+    """One of `http`, `prometheus`, `command` and `python` is given."""
 
     name: str
     every_s: float
@@ -63,6 +68,7 @@ class Check:
     http: Mapping[str, Any] | None = None
     prometheus: Mapping[str, Any] | None = None
     command: Sequence[str] = ()
+    python: str = ""
 
 
 @dataclass(frozen=True)
@@ -71,6 +77,8 @@ class Load:
     requests_per_s: float
     watchers: int
     pods: int
+    writes_per_s: float
+    """0: as many as there are among `requests_per_s`."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +93,7 @@ class Experiment:
     longest_outage_s: float | None
     longest_write_outage_s: float | None
     longest_pod_start_s: float | None
+    p99_latency_s: float | None
     recovery_s: float
     stop_after_outage_s: float | None
 
@@ -92,7 +101,11 @@ class Experiment:
 def read(given: Object) -> Experiment:
     """Raises ValueError with everything that is wrong."""
     found = _documents().read(given)
-    return _experiment(meta.name(found), found["spec"])
+    experiment = _experiment(meta.name(found), found["spec"])
+    for number, fault in enumerate(experiment.faults):
+        if _times(fault, experiment.duration_s) > MOST_TIMES:
+            raise ValueError(f"spec.faults[{number}].every: it may come {MOST_TIMES} times at most")
+    return experiment
 
 
 @cache
@@ -101,33 +114,44 @@ def _documents() -> Documents:
 
 
 def _experiment(name: str, spec: Object) -> Experiment:
-    load, goals = spec["load"], spec["objectives"]
+    goals = spec["objectives"]
     return Experiment(
         name=name,
         description=spec.get("description", ""),
         duration_s=_seconds(spec["duration"]),
         seed=spec.get("seed"),
-        load=Load(load["clients"], load["requestsPerSecond"], load["watchers"], load["pods"]),
+        load=_load(spec["load"]),
         faults=tuple(map(_fault, spec["faults"])),
         checks=tuple(map(_check, spec.get("checks") or ())),
         longest_outage_s=_perhaps(goals.get("longestOutage")),
         longest_write_outage_s=_perhaps(goals.get("longestWriteOutage")),
         longest_pod_start_s=_perhaps(goals.get("longestPodStart")),
+        p99_latency_s=_perhaps(goals.get("p99Latency")),
         recovery_s=_seconds(goals["recovery"]),
         stop_after_outage_s=_perhaps(spec.get("stopAfterOutage")),
     )
 
 
+def _load(found: Object) -> Load:
+    counts = {name: found[name] for name in ("clients", "watchers", "pods")}
+    writes_per_s = found.get("writesPerSecond", 0)
+    return Load(requests_per_s=found["requestsPerSecond"], writes_per_s=writes_per_s, **counts)
+
+
 def _fault(found: Object) -> Fault:
+    target = found.get("target") or {}
+    if "shape" in found and "count" not in target:
+        target = {"percent": 100, **target}
     return Fault(
         action=found["action"],
-        target=_target(found.get("target") or {}),
+        target=_target(target),
         after_s=_seconds(found["after"]),
         every_s=_seconds(found.get("every", "0s")),
         for_s=_seconds(found["for"]),
         to=_target(found["to"]) if "to" in found else None,
         one_way=found["oneWay"],
         settings=_settings(found),
+        shape=found.get("shape", ""),
     )
 
 
@@ -194,6 +218,7 @@ def _check(found: Object) -> Check:
         http=found.get("http"),
         prometheus=found.get("prometheus"),
         command=found.get("command", ()),
+        python=found.get("python", ""),
         every_s=_seconds(found["every"]),
         timeout_s=_seconds(found["timeout"]),
         longest_outage_s=_seconds(found["longestOutage"]),
@@ -210,7 +235,10 @@ def _seconds(text: str) -> float:
 
 def moments(fault: Fault, duration_s: float) -> list[float]:
     """When the fault comes, in seconds from the beginning; never later than `duration_s`."""
+    return [fault.after_s + number * fault.every_s for number in range(_times(fault, duration_s))]
+
+
+def _times(fault: Fault, duration_s: float) -> int:
     if fault.after_s > duration_s:
-        return []
-    count = int((duration_s - fault.after_s) // fault.every_s) + 1 if fault.every_s else 1
-    return [fault.after_s + number * fault.every_s for number in range(count)]
+        return 0
+    return int((duration_s - fault.after_s) // fault.every_s) + 1 if fault.every_s else 1

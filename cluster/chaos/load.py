@@ -32,6 +32,7 @@ EXPECTED = {
 CALLS_A_CLIENT = 40
 """Then a worker begins anew with a client that prefers another server."""
 THINK_S = (0.0, 0.02)
+SHORTEST_PAUSE_S = 0.001
 PINNED_EVERY_S = 0.1
 QUIET_S = 3.0
 """Open a watch at another server after this time without events, while others write."""
@@ -50,10 +51,12 @@ class Load:
         randomness: Randomness,
         new_client: NewClient,
         think_s: tuple[float, float] = THINK_S,
+        writes_per_s: float = 0.0,
     ) -> None:
         """`new_client`: one that knows all servers, and prefers any of them. `think_s`: how long
-        a worker waits between requests, at least and at most."""
-        self._think_s = think_s
+        a worker waits between requests, at least and at most. With `writes_per_s` they wait only
+        while more writes than that were acknowledged."""
+        self._think_s, self._writes_per_s, self._acknowledged = think_s, writes_per_s, 0
         self.calls: list[Call] = []
         self.watched: list[Watched] = []
         self._randomness, self._new_client = randomness, new_client
@@ -69,9 +72,15 @@ class Load:
                 for _ in range(CALLS_A_CLIENT):
                     verb = self._randomness.choice(VERBS)
                     await self._call(client, verb, self._randomness.choice(NAMES))
-                    await asyncio.sleep(self._randomness.uniform(*self._think_s))
+                    await asyncio.sleep(self._pause_s())
             finally:
                 await client.close()
+
+    def _pause_s(self) -> float:
+        if not self._writes_per_s:
+            return self._randomness.uniform(*self._think_s)
+        due_s = self.calls[0].invoked_s + self._acknowledged / self._writes_per_s
+        return max(SHORTEST_PAUSE_S, due_s - time.monotonic())
 
     async def _call(self, client: Client, verb: str, name: str) -> None:
         current = await self._read(client, name) if verb == "update" else None
@@ -114,6 +123,7 @@ class Load:
         answer = await noted(call, send, EXPECTED[call.verb])
         if answer is not None:
             _fill(call, answer)
+            self._acknowledged += call.verb in WRITES
         return answer
 
     # ---- readers that stay with one server
@@ -148,12 +158,15 @@ class Load:
             await asyncio.sleep(self._randomness.uniform(0, AWAY_S))
 
     async def _begin(self) -> Watched:
-        client = self._new_client()
-        try:
-            page = await client.list(RESOURCE, NAMESPACE)
-            return Watched(int(page["metadata"]["resourceVersion"]))
-        finally:
-            await client.close()
+        while True:
+            client = self._new_client()
+            try:
+                page = await client.list(RESOURCE, NAMESPACE)
+                return Watched(int(page["metadata"]["resourceVersion"]))
+            except (ApiError, ClientError):
+                await asyncio.sleep(QUIET_S)  # a fault came first
+            finally:
+                await client.close()
 
     async def _follow(self, client: Client, watched: Watched) -> None:
         watched.streams += 1

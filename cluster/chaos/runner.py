@@ -34,6 +34,8 @@ LOOK_S = 0.25
 TOLD_S = 2.0
 """Within this time the supervisor has published what a fault did."""
 SETTLE_S = 30.0
+NOT_RUN = (ApiError, ClientError, StoreError)
+"""What `Runner.run` raises if the cluster does not work before the first fault."""
 Tell = Callable[[str], None]
 
 
@@ -48,8 +50,8 @@ class Runner:
         self._components = RunningComponents(folder)
         self._actions = Actions(self._components, self._admin, choice)
         self._randomness = seeded_randomness(f"{seed}/load")
-        self._think_s = 2 * experiment.load.clients / experiment.load.requests_per_s
-        self._load = Load(self._randomness, self._any_server, (0.0, self._think_s))
+        think_s = (0.0, 2 * experiment.load.clients / experiment.load.requests_per_s)
+        self._load = Load(self._randomness, self._any_server, think_s, experiment.load.writes_per_s)
         self._tasks = Tasks()
         self._seen = Observed(0.0)
         self._asked = [Asked(check) for check in experiment.checks]
@@ -85,7 +87,8 @@ class Runner:
             await workloads.stop()
             await store.stop()
             await self._clean(made)
-        return verdict.judge(self._experiment, self._seen)
+        begun = {"begunUnixSeconds": round(time.time() - self._now(), 3)}
+        return verdict.judge(self._experiment, self._seen) | begun
 
     # ---- the load
 
@@ -237,6 +240,7 @@ class Runner:
         workloads.lives.end(self._seen.ended_s)
         self._seen.lives = workloads.lives
         self._seen.calls = [*self._load.calls, *members.calls]
+        self._seen.crashed = sorted(self._tasks.failures.counts)
         self._seen.watched = self._load.watched
 
     def _is_recovering(self) -> bool:

@@ -45,6 +45,15 @@ class Observed:
     """Why it ended before its time."""
     interrupted: bool = False
     """Ended by hand."""
+    crashed: Sequence[str] = ()
+    """The kinds of its own tasks that an exception has ended."""
+
+    def doubts(self) -> Iterable[str]:
+        """Why not all was seen that was to be."""
+        if self.interrupted:
+            yield "it was stopped before its time"
+        for kind in self.crashed:
+            yield f"its own task {kind!r} has failed: the traceback is on standard error"
 
 
 def judge(experiment: Experiment, seen: Observed) -> Row:
@@ -52,12 +61,11 @@ def judge(experiment: Experiment, seen: Observed) -> Row:
     wrong = wrong_answers(seen.calls, seen.writes, seen.watched) if seen.writes is not None else []
     figures = _figures(seen)
     broken = [*_broken(experiment, seen, figures), *wrong[:SHOWN], *(seen.workloads or ())[:SHOWN]]
-    undecided = [*_undecided(seen)]
     return {
-        "verdict": FAILED if broken else UNDECIDED if undecided else PASSED,
-        "reasons": broken + undecided,
+        **decide(broken, [*_undecided(seen)]),
         "wrongAnswers": len(wrong),
         "figures": figures,
+        "objectives": [row for row, _ in _objectives(experiment, figures)],
         "faults": seen.faults,
         "leaders": seen.leaders,
         "checks": seen.checks,
@@ -65,14 +73,19 @@ def judge(experiment: Experiment, seen: Observed) -> Row:
     }
 
 
+def decide(broken: list[str], undecided: list[str]) -> Row:
+    verdict = FAILED if broken else UNDECIDED if undecided else PASSED
+    return {"verdict": verdict, "reasons": broken + undecided}
+
+
 def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[str]:
     if figures["lostWrites"]:
         yield f"{figures['lostWrites']} acknowledged writes are lost"
     if seen.stopped:
         yield seen.stopped
-    for name, what, allowed_s in _limits(experiment):
-        if allowed_s is not None and figures[name] > allowed_s:
-            yield f"{what} {figures[name]} s; {allowed_s:g} s are allowed"
+    for row, what in _objectives(experiment, figures):
+        if not row["met"]:
+            yield f"{what} {row['measured']} s; {row['limit']:g} s are allowed"
     if seen.whole_after_s is None and not seen.stopped:
         yield f"the cluster was not whole within {experiment.recovery_s:g} s after the last fault"
     for check in seen.checks:
@@ -86,12 +99,25 @@ def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[st
     yield from _unexpected_ends(seen)
 
 
-def _limits(experiment: Experiment) -> Iterable[tuple[str, str, float | None]]:
-    """Figures, what they mean, and how much of them is allowed."""
-    outage_s, write_outage_s = experiment.longest_outage_s, experiment.longest_write_outage_s
-    yield "longestOutageSeconds", "no request was answered for", outage_s
-    yield "longestWriteOutageSeconds", "no write was acknowledged for", write_outage_s
-    yield "slowestPodStartSeconds", "a pod was not ready for", experiment.longest_pod_start_s
+def objective(name: str, measured: float, limit: float, unit: str = "s") -> Row:
+    met = measured <= limit
+    return {"name": name, "measured": measured, "limit": limit, "unit": unit, "met": met}
+
+
+def _objectives(experiment: Experiment, figures: Row) -> Iterable[tuple[Row, str]]:
+    """Those that it has, each with the words that tell a miss."""
+    for name, what, measured_s, limit_s in (
+        ("longest outage", "no request was answered for",
+         figures["longestOutageSeconds"], experiment.longest_outage_s),
+        ("longest time without a write", "no write was acknowledged for",
+         figures["longestWriteOutageSeconds"], experiment.longest_write_outage_s),
+        ("slowest start of a pod", "a pod was not ready for",
+         figures["slowestPodStartSeconds"], experiment.longest_pod_start_s),
+        ("latency, p99", "99 of 100 requests took up to",
+         round(figures["p99Milliseconds"] / 1000, 4), experiment.p99_latency_s),
+    ):  # fmt: skip
+        if limit_s is not None:
+            yield objective(name, measured_s, limit_s), what
 
 
 def _unexpected_ends(seen: Observed) -> Iterable[str]:
@@ -104,8 +130,7 @@ def _unexpected_ends(seen: Observed) -> Iterable[str]:
 
 
 def _undecided(seen: Observed) -> Iterable[str]:
-    if seen.interrupted:
-        yield "it was stopped before its time"
+    yield from seen.doubts()
     if seen.writes is None:
         yield "whether writes were lost is not known: the store could not be asked"
     elif seen.workloads is None:
@@ -128,6 +153,7 @@ def _figures(seen: Observed) -> Row:
         "requests": len(calls),
         "failedRequests": sum(call.outcome == "failed" for call in calls),
         "acknowledgedWrites": len(acknowledged),
+        "writesPerSecond": round(len(acknowledged) / max(seen.ended_s - seen.begun_s, 0.1), 1),
         "unknownWrites": sum(call.outcome == "unknown" for call in calls),
         "lostWrites": len(lost) if seen.writes is not None else None,
         "watchEvents": sum(len(watched.seen) for watched in seen.watched),

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import NAME, OUTPUT, TEXT_OUTPUT
+from cluster.cli.options import NAME, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -28,9 +28,9 @@ def chaos() -> None:
 @NAME
 @click.argument("experiment")
 @click.option("--duration", metavar="DURATION", help="Instead of the experiment's own: 90s, 10m.")
+@click.option("--writes", type=PerSecond(), help="Acknowledged writes of the load: 50/s.")
 @click.option("--seed", type=int, help="Choose the same targets as a run before.")
-@click.option("--report", metavar="FILE", type=click.Path(dir_okay=False, writable=True),
-              help="Write the report there too, as one HTML page.")  # fmt: skip
+@REPORT
 @TEXT_OUTPUT
 def run(**options: Any) -> None:
     """Run EXPERIMENT: a YAML file, or a name of `raykube chaos list`.
@@ -98,6 +98,7 @@ def report(**options: Any) -> None:
 @NAME
 @click.argument("one")
 @click.argument("other")
+@REPORT
 def compare(**options: Any) -> None:
     """Put the figures of two runs side by side.
 

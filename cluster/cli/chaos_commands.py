@@ -14,43 +14,42 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from datetime import datetime
+from functools import partial
 from importlib import metadata, resources
-from importlib.resources.abc import Traversable
 from pathlib import Path
 
 import click
 
-from cluster.chaos import comparison, verdict
+from cluster.chaos import comparison, served, verdict
 from cluster.chaos import experiment as experiments
 from cluster.chaos import report as reports
-from cluster.chaos.runner import Runner
-from cluster.chaos.served import Served
+from cluster.chaos.runner import NOT_RUN, Runner, Tell
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli import clusters, state, store_client
+from cluster.cli import experiment_files as files
 from cluster.cli.errors import FAILED, STOPPED, USAGE, CommandError
 from cluster.cli.tables import lines
-from cluster.client import ClientError
 from cluster.compose import ClusterSpec
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
-from cluster.machinery.status import ApiError
 
 FOLDER, RESULT, REPORT = "experiments", "result.json", "report.html"
-SEEDS = 1 << 31
 
 
 def run(
-    name: str, experiment: str, duration: str | None, seed: int | None, report: str | None,
-    output: str,
+    name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
+    report: str | None, output: str,
 ) -> None:  # fmt: skip
     """Raises CommandError unless it passed."""
     cluster = _running(name)
-    text = _text(experiment)
-    found = _read(text, experiment, duration)
-    chosen = next(s for s in (seed, found.seed, random.randrange(SEEDS)) if s is not None)
-    again = _again(experiment, duration, chosen)
+    file = files.find(experiment)
+    found, text = files.read(file, duration, writes), file.read_bytes()
+    chosen = next(
+        s for s in (seed, found.seed, random.randrange(experiments.SEEDS)) if s is not None
+    )
+    again = _again(experiment, duration, writes, chosen)
     with _only_one(cluster):
-        result, folder = _perform(cluster, found, chosen, text, again)
+        result, folder = asyncio.run(_perform(cluster, found, chosen, text, again, _say))
     if report:
         Path(report).write_text(reports.page(result), encoding="utf-8")
     click.echo(json.dumps(result, indent=2) if output == "json" else _told(result))
@@ -63,7 +62,7 @@ def simulate(experiment: str, seeds: str) -> None:
     """Raises CommandError unless all seeds passed."""
     failed = None
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # or a seed could not be repeated
-    with resources.as_file(_place(experiment)) as file:
+    with resources.as_file(files.find(experiment)) as file:
         command = [sys.executable, "-m", "cluster.simulation", "experiment", str(file)]
         with subprocess.Popen(
             [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
@@ -92,43 +91,22 @@ def _running(name: str) -> ClusterSpec:
     return cluster
 
 
-def _text(experiment: str) -> bytes:
-    return _place(experiment).read_bytes()
+def _say(line: str) -> None:
+    click.echo(line, err=True)
 
 
-def _place(experiment: str) -> Traversable:
-    """A file, or one in the catalogue."""
-    if os.path.isfile(experiment):
-        return Path(experiment)
-    known = _catalogue()
-    if experiment not in known:
-        hint = "`raykube chaos list` shows those that come with raykube"
-        raise CommandError(f"no file and no experiment {experiment!r}", hint=hint, code=USAGE)
-    return known[experiment]
-
-
-def _read(text: bytes, path: str, duration: str | None) -> experiments.Experiment:
-    try:
-        document = config_files.parse(text, path)
-        if duration is not None and isinstance(document.get("spec"), dict):
-            document["spec"]["duration"] = duration
-        return experiments.read(document)
-    except ValueError as error:
-        hint = "`raykube chaos show store-leader-killed` prints one to start from"
-        raise CommandError(f"{path}: {error}", hint=hint, code=USAGE) from None
-
-
-def _perform(
-    cluster: ClusterSpec, found: experiments.Experiment, seed: int, text: bytes, again: str
-) -> tuple[Row, Path]:
+async def _perform(
+    cluster: ClusterSpec, found: experiments.Experiment, seed: int, text: bytes, again: str,
+    tell: Tell,
+) -> tuple[Row, Path]:  # fmt: skip
     """The result, and the folder where it is kept. Raises CommandError."""
     started = datetime.now()
     endpoints = [place.client for place in store_client.places(cluster).values()]
     click.echo(f"{found.name} on {cluster.name}, seed {seed}", err=True)
-    runner = Runner(cluster.folder, found, seed, lambda line: click.echo(line, err=True))
+    runner = Runner(cluster.folder, found, seed, tell)
     try:
-        found_out = asyncio.run(runner.run(endpoints, store_client.files(cluster)))
-    except (ApiError, ClientError) as error:
+        found_out = await runner.run(endpoints, store_client.files(cluster))
+    except NOT_RUN as error:
         hint = f"see `raykube status --name {cluster.name}`"
         raise CommandError(f"{found.name} was not run: {error}", hint=hint) from error
     result = found_out | {
@@ -139,8 +117,9 @@ def _perform(
     return result, _keep(cluster, f"{started:%Y%m%d-%H%M%S}-{found.name}", text, result)
 
 
-def _again(experiment: str, duration: str | None, seed: int) -> str:
+def _again(experiment: str, duration: str | None, writes: float | None, seed: int) -> str:
     words = ["raykube", "chaos", "run", experiment, "--seed", str(seed)]
+    words += ["--writes", f"{writes:g}/s"] if writes else []
     return shlex.join(words + (["--duration", duration] if duration else []))
 
 
@@ -151,6 +130,7 @@ def _told(result: Row) -> str:
         ("verdict", result["verdict"]),
         *(("", reason) for reason in result["reasons"]),
         ("writes acknowledged", figures["acknowledgedWrites"]),
+        ("  each second", figures["writesPerSecond"]),
         ("  of them lost", "not known" if lost is None else lost),
         ("  outcome unknown", figures["unknownWrites"]),
         ("wrong answers", result["wrongAnswers"]),
@@ -220,10 +200,19 @@ def list_runs(name: str, output: str) -> None:
     click.echo(lines([columns, *rows]))
 
 
-def compare(name: str, one: str, other: str) -> None:
+def compare(name: str, one: str, other: str, report: str | None) -> None:
     """Raises CommandError for a result that there is not."""
     results = [_result(name, run) for run in (one, other)]
     click.echo(lines(comparison.table(*results)))
+    if report:
+        _write_comparison(Path(report), *results)
+
+
+def _write_comparison(file: Path, one: Row, other: Row) -> None:
+    try:
+        file.write_text(reports.comparison_page(one, other), encoding="utf-8")
+    except KeyError as error:
+        raise CommandError(f"no page: a result has no field {error}", code=USAGE) from None
 
 
 def _result(name: str, run: str) -> Row:
@@ -232,7 +221,7 @@ def _result(name: str, run: str) -> Row:
     if not path.is_file():
         path = Path(clusters.load(name).path(FOLDER, run, RESULT))
     try:
-        result: Row = json.loads(path.read_text(encoding="utf-8"))
+        result: Row = json.loads(config_files.text(path.read_bytes(), run))
         if not result.keys() >= {"started", "verdict", "figures"}:
             raise ValueError("it has no verdict and figures")
     except (OSError, ValueError, AttributeError) as error:
@@ -247,44 +236,35 @@ def _result(name: str, run: str) -> Row:
 def serve(name: str) -> None:
     """Until interrupted."""
     cluster = _running(name)
-    served = Served(cluster.path("kubeconfig"))
-    click.echo("waiting for experiments: kubectl apply -f EXPERIMENT.yaml", err=True)
+    _say("waiting for experiments: kubectl apply -f EXPERIMENT.yaml")
     with _only_one(cluster), contextlib.suppress(KeyboardInterrupt):
         while True:
-            _serve_one(cluster, served, served.next())
+            asyncio.run(served.run_next(cluster.path("kubeconfig"), partial(_applied, cluster)))
 
 
-def _serve_one(cluster: ClusterSpec, served: Served, obj: Row) -> None:
+async def _applied(cluster: ClusterSpec, obj: Row, seed: int, tell: Tell) -> Row:
+    """See `served.Perform`."""
+
+    def tell_both(line: str) -> None:
+        _say(line)
+        tell(line)
+
+    found, text = experiments.read(obj), yaml_codec.encode(obj)
+    again = f"kubectl apply -f {found.name}.yaml"
     try:
-        found = experiments.read(obj)
-    except ValueError as error:  # stored before the definition had this rule
-        served.tell(obj, {"phase": "Invalid", "reasons": [str(error)]})
-        return
-    seed = random.randrange(SEEDS) if found.seed is None else found.seed
-    served.tell(obj, {"phase": "Running", "seed": seed})
-    text = yaml_codec.encode(obj)
-    result, folder = _perform(cluster, found, seed, text, f"kubectl apply -f {found.name}.yaml")
-    served.tell(obj, {
-        "phase": result["verdict"], "seed": seed, "reasons": result["reasons"],
-        "figures": result["figures"],
-    })  # fmt: skip
-    click.echo(f"{found.name}: {result['verdict'].lower()}, {folder / REPORT}", err=True)
+        result, folder = await _perform(cluster, found, seed, text, again, tell_both)
+    except CommandError as error:
+        _say(str(error))
+        return verdict.decide([], [str(error)])
+    _say(f"{found.name}: {result['verdict'].lower()}, {folder / REPORT}")
+    return result
 
 
 # ---- the catalogue
 
 
-def _catalogue() -> dict[str, Traversable]:
-    files = resources.files("cluster.chaos").joinpath("catalogue").iterdir()
-    named = {file.name.removesuffix(".yaml"): file for file in files if file.name.endswith(".yaml")}
-    return dict(sorted(named.items()))
-
-
 def list_catalogue(output: str) -> None:
-    found = {
-        name: experiments.read(config_files.parse(file.read_bytes(), name))
-        for name, file in _catalogue().items()
-    }
+    found = {name: files.read(file) for name, file in files.catalogue().items()}
     if output == "json":
         click.echo(json.dumps({name: e.description for name, e in found.items()}, indent=2))
         return
@@ -293,4 +273,4 @@ def list_catalogue(output: str) -> None:
 
 
 def show(experiment: str) -> None:
-    click.echo(_text(experiment).decode().rstrip())
+    click.echo(config_files.text(files.find(experiment).read_bytes(), experiment).rstrip())

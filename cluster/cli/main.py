@@ -22,6 +22,7 @@ from cluster.cli.options import (
     NAME,
     OUTPUT,
     QUIET,
+    REPORT,
     TEXT_OUTPUT,
     WAIT,
     NumberOrAuto,
@@ -295,15 +296,18 @@ cli.add_command(hosts)
               help="Clients that watch all of the pods.")  # fmt: skip
 @click.option("--duration", type=Seconds(), default="1m", show_default=True,
               help="How long pods are replaced once all are there.")  # fmt: skip
-@click.option("--report", metavar="FILE", type=click.Path(dir_okay=False, writable=True),
-              help="Write the result as one HTML page.")  # fmt: skip
+@click.option("--faults", metavar="EXPERIMENT",
+              help="Run it for the duration: a file, or one of `raykube chaos list`.")  # fmt: skip
+@click.option("--profile", metavar="PROFILE", show_default="kubernetes; faults with --faults",
+              help="The objectives: one of these names, or a file.")  # fmt: skip
+@REPORT
 @TEXT_OUTPUT
 def stress(**options: Any) -> None:
     """Load a running cluster with pods on simulated nodes, and judge how it does.
 
-    It passes if no request fails and Kubernetes' service level objectives hold: of 100 writes and
-    reads of one object 99 take 1 s at most, 99 of 100 pods start within 5 s. Break the cluster
-    meanwhile: `raykube chaos run store-leader-killed`.
+    By the profile `kubernetes` it passes if no request fails and Kubernetes' service level
+    objectives hold: of 100 writes and reads of one object 99 take 1 s at most, 99 of 100 pods start
+    within 5 s. The profile `faults` allows 10 s, 30 s, and 1 % of failed requests.
     """
     _run("stress", **options)
 

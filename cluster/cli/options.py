@@ -92,6 +92,20 @@ class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]
         return float(match[1])
 
 
+def _in_a_folder(_context: click.Context, _option: click.Parameter, file: str | None) -> str | None:
+    """Told before a long run, not after it."""
+    if file and not os.access(folder := os.path.dirname(file) or ".", os.W_OK | os.X_OK):
+        raise click.BadParameter(f"{folder} is no folder that you may write to")
+    return file
+
+
+REPORT = click.option(
+    "--report",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, writable=True),
+    callback=_in_a_folder,
+    help="Write the result there, as one HTML page.",
+)
 WAIT = click.option(
     "--wait",
     type=Seconds(),

@@ -21,6 +21,7 @@ from cluster.machinery.status import ApiError
 
 NAMESPACE, LABEL = "stress", "raykube.dev/stress"
 FILL_CLIENTS = 32
+REPLACED_AT_ONCE = 256
 READS_PER_S, LIST_EVERY_S, AGAIN_S = 10.0, 5.0, 1.0
 
 
@@ -32,6 +33,8 @@ class Plan:
     churn_per_s: float
     watchers: int
     duration_s: float
+    experiment: Sequence[str] = ()
+    """The command that breaks the cluster for the duration."""
 
 
 def pod(name: str) -> Object:
@@ -63,6 +66,8 @@ class Load:
         """By all watchers."""
         self._numbers, self._pods = count(1), deque[str]()
         self._asked_s: dict[str, float] = {}
+        self._deleted_s: dict[str, float] = {}
+        """When pods were deleted that nobody had seen Ready."""
 
     @property
     def pods(self) -> int:
@@ -71,7 +76,12 @@ class Load:
     @property
     def starting(self) -> int:
         """Pods that nobody has seen Ready yet."""
-        return len(self._asked_s)
+        return len(self._asked_s) - len(self._deleted_s)
+
+    def waits_s(self, now_s: float) -> Sequence[float]:
+        """How long each pod was waited for that was never Ready."""
+        asked = self._asked_s.items()
+        return [self._deleted_s.get(name, now_s) - asked_s for name, asked_s in asked]
 
     @property
     def failed(self) -> Sequence[Call]:
@@ -99,16 +109,19 @@ class Load:
         """Replace the oldest pods. What is late is made up for."""
         if not self._plan.churn_per_s:
             return
-        begun_s = time.monotonic()
+        begun_s, room = time.monotonic(), asyncio.Semaphore(REPLACED_AT_ONCE)
         async with asyncio.TaskGroup() as group:
             for number in count(1):
                 due_s = begun_s + number / self._plan.churn_per_s
                 await asyncio.sleep(max(0.0, due_s - time.monotonic()))
-                group.create_task(self._replace())
+                await room.acquire()
+                group.create_task(self._replace()).add_done_callback(lambda _: room.release())
 
     async def _replace(self) -> None:
         if self._pods:
             name = self._pods.popleft()
+            if name in self._asked_s:
+                self._deleted_s[name] = time.monotonic()
             await self._note("delete", name, lambda: self._client.delete("pods", name, NAMESPACE))
         await self._create()
 
@@ -162,6 +175,7 @@ class Load:
         name = new["metadata"]["name"] if new else ""
         if new and name in self._asked_s and meta.condition_is(new, "Ready"):
             took_s = time.monotonic() - self._asked_s.pop(name)
+            self._deleted_s.pop(name, None)
             self.started += 1
             if self.full_s is not None:
                 self.starts_s.append(took_s)

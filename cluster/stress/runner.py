@@ -6,29 +6,30 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from typing import Any
 
 from actors.seams import system_seams
 from actors.tasks import Tasks
-from cluster.chaos.verdict import Observed
+from cluster.chaos.verdict import Observed, Row
 from cluster.client import Client, ClientConfig, ClientError
 from cluster.machinery.status import ApiError
-from cluster.stress import verdict
+from cluster.stress import faults, verdict
 from cluster.stress.load import NAMESPACE, Load, Plan
+from cluster.stress.profile import Profile
 
 TELL_S, LOOK_S, SETTLE_S = 5.0, 0.1, 60.0
 REQUEST_S = 60.0
 
 
-async def run(kubeconfig: str, plan: Plan, say: Callable[[str], None]) -> dict[str, Any]:
-    """The result, also of a test that is stopped by hand. Raises ApiError or ClientError if it
-    could not begin: a namespace of that name that is there already is somebody else's."""
+async def run(kubeconfig: str, plan: Plan, profile: Profile, say: Callable[[str], None]) -> Row:
+    """The result, also of a test that is stopped by hand. Raises ApiError, ClientError or
+    TimeoutError if it could not begin: a namespace that is there already is somebody else's."""
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
     try:
         await client.create("namespaces", {"metadata": {"name": NAMESPACE}})
         try:
-            return await _judged(client, plan, say)
+            await _await_account(client)
+            return await _judged(client, plan, profile, say)
         finally:
             with contextlib.suppress(ApiError, ClientError):
                 await client.delete("namespaces", NAMESPACE)
@@ -36,25 +37,33 @@ async def run(kubeconfig: str, plan: Plan, say: Callable[[str], None]) -> dict[s
         await client.close()
 
 
-async def _judged(client: Client, plan: Plan, say: Callable[[str], None]) -> dict[str, Any]:
-    load, tasks, in_time = Load(client, plan), Tasks(), False
-    seen = Observed(time.monotonic())
+async def _judged(client: Client, plan: Plan, profile: Profile, say: Callable[[str], None]) -> Row:
+    load, tasks, experiment = Load(client, plan), Tasks(), None
+    seen, begun = Observed(time.monotonic()), {"begunUnixSeconds": round(time.time(), 3)}
+    tasks.keep("stress", lambda: _tell(load, say))
     try:
-        await _await_account(client)
-        tasks.keep("stress", lambda: _tell(load, say))
-        for work in (load.follow, load.read, load.list, *([load.watch] * plan.watchers)):
-            tasks.keep("stress", work)
-        with contextlib.suppress(asyncio.CancelledError):
-            await load.fill()
-            await _until_ready(load)
-            load.begin_steady_state()
-            tasks.keep("stress", load.churn)
-            await asyncio.sleep(plan.duration_s)
-            in_time = True
+        experiment = await _play(load, plan, tasks)
+    except asyncio.CancelledError:
+        seen.interrupted = True
     finally:
         await tasks.stop()
-    seen.ended_s, seen.calls = time.monotonic(), load.calls
-    return verdict.judge(plan, load, seen, in_time=in_time)
+    seen.ended_s, seen.calls, seen.crashed = time.monotonic(), load.calls, [*tasks.failures.counts]
+    result = verdict.judge(plan, profile, load, seen) | begun
+    return faults.joined(result, experiment) if experiment else result
+
+
+async def _play(load: Load, plan: Plan, tasks: Tasks) -> Row | None:
+    """The result of the plan's experiment."""
+    for work in (load.follow, load.read, load.list, *([load.watch] * plan.watchers)):
+        tasks.keep("stress", work)
+    await load.fill()
+    await _until_ready(load)
+    load.begin_steady_state()
+    tasks.keep("stress", load.churn)
+    if plan.experiment:
+        return await faults.run(plan.experiment)
+    await asyncio.sleep(plan.duration_s)
+    return None
 
 
 async def _await_account(client: Client) -> None:

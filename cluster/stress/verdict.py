@@ -1,73 +1,90 @@
-"""Judges a stress test by Kubernetes' service level objectives. Pure.
+"""Judges a stress test by its profile. Pure.
 
-They hold for the steady state: what came while the cluster was filled is told, not judged.
+Latencies count in the steady state only, for which Kubernetes states its objectives.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any
 
-from cluster.chaos.history import WRITES, Call
-from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Observed, percentile, timeline
+from cluster.chaos.verdict import Observed, Row, decide, objective, percentile, timeline
 from cluster.stress.load import Load, Plan
+from cluster.stress.profile import POD_START, Profile
 
-Row = dict[str, Any]
+VERBS = ("create", "delete", "get", "list")
+Took = dict[str, list[float]]
+"""Seconds, by verb and for POD_START."""
 
-SINGLE_S, LIST_S, START_S = 1.0, 30.0, 5.0
-"""For 99 of 100 writes and reads of one object, lists, and starts of pods."""
 
-
-def judge(plan: Plan, load: Load, seen: Observed, *, in_time: bool) -> Row:
-    """`in_time`: whether it went on for as long as it was to. As `chaos.verdict.judge`."""
-    steady = [] if load.full_s is None else [c for c in load.calls if c.invoked_s >= load.full_s]
-    writes, reads = _took(steady, WRITES), _took(steady, {"get"})
-    lists, starts = _took(steady, {"list"}), sorted(load.starts_s)
-    failed = load.failed
-    broken = [
-        *_slow("writes", writes, SINGLE_S),
-        *_slow("reads of one object", reads, SINGLE_S),
-        *_slow("lists", lists, LIST_S),
-        *_slow("starts of pods", starts, START_S),
-        *([f"{len(failed)} requests failed, the last one: {failed[-1].detail}"] if failed else []),
-    ]
-    undecided = [] if in_time else ["it was stopped before its time"]
-    undecided += [] if starts or not plan.churn_per_s else ["no pod was seen to start"]
-    seconds = max(seen.ended_s - seen.begun_s, 0.1)
+def judge(plan: Plan, profile: Profile, load: Load, seen: Observed) -> Row:
+    """As `chaos.verdict.judge`."""
+    took = _took(profile, load, seen.ended_s)
+    objectives = [*_latencies(profile, took), _failures(profile, load)]
+    broken = [reason for row, reason in objectives if not row["met"]]
     return {
-        "verdict": FAILED if broken else UNDECIDED if undecided else PASSED,
-        "reasons": broken + undecided,
-        "figures": {
-            "seconds": round(seconds, 1),
-            "requests": len(load.calls),
-            "failedRequests": len(failed),
-            "secondsUntilFull": round(load.full_s - seen.begun_s, 1) if load.full_s else None,
-            "podsStarted": load.started,
-            "podStartP99Seconds": _p99(starts),
-            "writeP99Seconds": _p99(writes),
-            "readP99Seconds": _p99(reads),
-            "listP99Seconds": _p99(lists),
-            "watchedMegabytesPerSecond": round(load.received_bytes / seconds / 1e6, 2),
-        },
+        **decide(broken, [*_undecided(plan, load, seen)]),
+        "figures": _figures(load, seen, took),
+        "objectives": [row for row, _ in objectives],
         "plan": {
             "pods": plan.pods, "churnPerSecond": plan.churn_per_s, "watchers": plan.watchers,
             "durationSeconds": plan.duration_s,
         },
-        "faults": [], "leaders": seen.leaders, "checks": [], "timeline": timeline(seen),
+        "faults": [], "leaders": [], "checks": [], "timeline": timeline(seen),
     }  # fmt: skip
 
 
-def _took(calls: Sequence[Call], verbs: frozenset[str] | set[str]) -> list[float]:
-    """How long answers took, in order."""
-    return sorted(
-        c.returned_s - c.invoked_s for c in calls if c.verb in verbs and c.outcome == "ok"
-    )
+def _took(profile: Profile, load: Load, ended_s: float) -> Took:
+    """What never ended counts too, if it was waited for longer than its limit."""
+    if load.full_s is None:
+        return {what: [] for what in profile.p99_s}
+    overdue = [wait_s for wait_s in load.waits_s(ended_s) if wait_s > profile.p99_s[POD_START]]
+    took: Took = {verb: [] for verb in VERBS} | {POD_START: [*load.starts_s, *overdue]}
+    for call in load.calls:
+        took_s = min(call.returned_s, ended_s) - call.invoked_s
+        counts = call.outcome == "ok" or took_s > profile.p99_s[call.verb]
+        if counts and call.invoked_s >= load.full_s:
+            took[call.verb].append(took_s)
+    return took
 
 
-def _p99(ordered: Sequence[float]) -> float | None:
-    return round(percentile(ordered, 99), 3) if ordered else None
+def _latencies(profile: Profile, took: Took) -> Iterator[tuple[Row, str]]:
+    """Objectives, each with the words that tell a miss."""
+    for what, seconds in took.items():
+        if (p99_s := _p99(seconds)) is not None:
+            name = "starts of pods" if what == POD_START else f"{what} requests"
+            limit_s = profile.p99_s[what]
+            miss = f"99 of 100 {name} took up to {p99_s:.2f} s; {limit_s:g} s are the objective"
+            yield objective(f"{name}, p99", p99_s, limit_s), miss
 
 
-def _slow(what: str, ordered: Sequence[float], limit_s: float) -> Iterator[str]:
-    if ordered and (p99 := percentile(ordered, 99)) > limit_s:
-        yield f"99 of 100 {what} took up to {p99:.2f} s; {limit_s:g} s are the objective"
+def _failures(profile: Profile, load: Load) -> tuple[Row, str]:
+    failed = load.failed
+    percent = float(f"{100 * len(failed) / max(1, len(load.calls)):.3g}")
+    miss = f"{len(failed)} requests failed, the last one: {failed[-1].detail}" if failed else ""
+    return objective("failed requests", percent, profile.failed_percent, "%"), miss
+
+
+def _undecided(plan: Plan, load: Load, seen: Observed) -> Iterator[str]:
+    yield from seen.doubts()
+    if plan.churn_per_s and not load.starts_s:
+        yield "no pod was seen to start"
+
+
+def _figures(load: Load, seen: Observed, took: Took) -> Row:
+    seconds = max(seen.ended_s - seen.begun_s, 0.1)
+    return {
+        "seconds": round(seconds, 1),
+        "requests": len(load.calls),
+        "failedRequests": len(load.failed),
+        "secondsUntilFull": round(load.full_s - seen.begun_s, 1) if load.full_s else None,
+        "podsStarted": load.started,
+        "podStartP99Seconds": _p99(took[POD_START]),
+        "writeP99Seconds": _p99([*took["create"], *took["delete"]]),
+        "readP99Seconds": _p99(took["get"]),
+        "listP99Seconds": _p99(took["list"]),
+        "watchedMegabytesPerSecond": round(load.received_bytes / seconds / 1e6, 2),
+    }
+
+
+def _p99(seconds: Sequence[float]) -> float | None:
+    return round(percentile(sorted(seconds), 99), 3) if seconds else None

@@ -27,7 +27,7 @@ class Documents:
         found = copy.deepcopy(given)
         if (found.get("apiVersion"), found.get("kind")) != self._head:
             version, kind = self._head
-            raise ValueError(f"not an {kind}: apiVersion {version}, kind {kind} are wanted")
+            raise ValueError(f"apiVersion {version} and kind {kind} are wanted")
         problems = self._kind.check_types(found) or self._kind.unknown_fields(found)
         if not problems:
             self._kind.default(found)

@@ -53,11 +53,12 @@ def test_one_kill_of_everything_loses_no_acknowledged_write(cluster):
 
 def test_an_experiment_from_the_catalogue_tells_whether_anything_was_lost(cluster, tmp_path):
     page = tmp_path / "report.html"
-    words = ("--duration", "12s", "--report", str(page), "-o", "json")
+    words = ("--duration", "12s", "--writes", "5/s", "--report", str(page), "-o", "json")
     done = cluster.raykube("chaos", "run", "store-leader-cut-off", *words)
     result = json.loads(done.stdout)
     assert result["verdict"] == "Passed", result
     assert result["figures"]["acknowledgedWrites"] > 10
+    assert result["figures"]["writesPerSecond"] < 6
     assert [fault["action"] for fault in result["faults"]] == ["Partition"]
     assert "store-leader-cut-off" in page.read_text(encoding="utf-8")
     assert "Passed" in cluster.raykube("chaos", "report").stdout
@@ -209,22 +210,20 @@ def test_pods_of_a_node_that_stays_down_are_replaced_elsewhere(cluster, namespac
     )  # fmt: skip
 
 
-def test_a_stress_test_tells_how_the_cluster_did_and_leaves_nothing(cluster):
-    words = (
-        "--nodes",
-        "3",
-        "--pods",
-        "20",
-        "--churn",
-        "5/s",
-        "--watchers",
-        "2",
-        "--duration",
-        "3s",
-    )
-    done = cluster.raykube("stress", *words, "-o", "json", check=False)  # as fast as the machine is
-    figures = json.loads(done.stdout)["figures"]
+BRIDGE = """
+  faults:
+  - {action: Partition, shape: Bridge, target: {kind: store}, after: 1s, for: 1s}
+"""
+
+
+def test_a_stress_test_tells_how_the_cluster_did_and_leaves_nothing(cluster, tmp_path):
+    (file := tmp_path / "bridge.yaml").write_text(HEAD + BRIDGE)
+    words = ("--nodes=3", "--pods=20", "--churn=5/s", "--watchers=2", "--duration=3s")
+    done = cluster.raykube("stress", *words, f"--faults={file}", "-o", "json", check=False)
+    result = json.loads(done.stdout)  # its verdict depends on the machine's speed
+    figures, (fault,) = result["figures"], result["faults"]
+    assert (len(fault["targets"]), figures["lostWrites"]) == (3, 0), done.stdout
     assert figures["podsStarted"] >= 20, done.stdout
-    assert figures["failedRequests"] == 0, done.stdout
+    assert figures["failedRequests"] < figures["requests"] / 2, done.stdout
     assert figures["watchedMegabytesPerSecond"] > 0
     assert "stress" not in cluster.out("get", "nodes")

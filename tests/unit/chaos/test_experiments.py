@@ -10,7 +10,7 @@ import pytest
 
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
-from cluster.chaos import report, targets, verdict
+from cluster.chaos import partitions, report, targets, verdict
 from cluster.chaos.experiment import Experiment, Target, moments, read
 from cluster.chaos.history import Call, Write
 from cluster.chaos.pod_lives import PodLives
@@ -71,6 +71,8 @@ def test_what_is_not_given_has_a_default() -> None:
         ({"action": "DNS", "dns": {"effect": "NoAnswer"}}, "needs nodes as its target"),
         ({"target": {}}, "give exactly one of kind, name and pods"),
         ({"target": {"kind": "store", "count": 1, "percent": 5}}, "either count or percent"),
+        ({"shape": "Ring"}, "shape belongs to the action Partition"),
+        ({"every": "1us"}, "every: it may come 100000 times at most"),
         ({"every": "soon"}, "spec.faults[0].every"),
         ({"to": {"zone": "b"}}, "to belongs to the actions Partition and Network"),
     ],
@@ -120,6 +122,28 @@ def test_a_share_of_the_targets_is_rounded_up() -> None:
     assert len(targets.choose(["a", "b", "c"], third, seeded_randomness(1))) == 2
 
 
+def test_a_shape_is_made_of_all_that_fit_unless_it_says_how_many() -> None:
+    ring = {"action": "Partition", "shape": "Ring"}
+    assert read(written(**ring)).faults[0].target == Target(kind="store", percent=100)
+    four = read(written(**ring, target={"kind": "store", "count": 4}))
+    assert four.faults[0].target == Target(kind="store", count=4)
+
+
+def test_a_bridge_alone_reaches_both_halves() -> None:
+    left, right = ["a", "b"], ["d", "e"]
+    assert partitions.cuts("Bridge", "abcde") == {"a": right, "b": right, "d": left, "e": left}
+
+
+@pytest.mark.parametrize("count", range(4, 10))
+def test_in_a_ring_each_reaches_a_majority_of_its_own(count: int) -> None:
+    names = "abcdefghi"[:count]
+    cuts = partitions.cuts("Ring", names)
+    reached = {frozenset(names) - {*others} for others in cuts.values()}
+    assert len(reached) == count
+    assert all(count / 2 < len(each) < count for each in reached)
+    assert all(name in cuts[other] for name in names for other in cuts[name])
+
+
 def wrote(revision: int, value: str) -> Call:
     call = Call("create", "object-0", 1.0, value=value, returned_s=1.1, outcome="ok")
     call.revision = revision
@@ -154,7 +178,9 @@ def test_a_lost_write_fails_the_experiment(experiment: Experiment) -> None:
 
 
 @pytest.mark.parametrize(
-    "unknown", [{"writes": None}, {"faults": []}, {"calls": [], "writes": []}], ids=str
+    "unknown",
+    [{"writes": None}, {"faults": []}, {"calls": [], "writes": []}, {"crashed": ["check"]}],
+    ids=str,
 )
 def test_what_is_not_known_is_undecided_and_not_passed(
     experiment: Experiment, unknown: dict[str, Any]
@@ -177,6 +203,7 @@ def test_an_outage_longer_than_allowed_fails_the_experiment() -> None:
     ("objectives", "reason"),
     [
         ({"longestWriteOutage": "5s"}, "no write was acknowledged for 8.9 s; 5 s are allowed"),
+        ({"p99Latency": "50ms"}, "99 of 100 requests took up to 0.1 s; 0.05 s are allowed"),
         ({"longestPodStart": "5s"}, "a pod was not ready for 7.5 s; 5 s are allowed"),
     ],
 )
@@ -219,6 +246,7 @@ def test_components_that_run_in_another_process_have_restarted() -> None:
 def test_texts_of_users_stay_text_in_the_report(experiment: Experiment) -> None:
     text = "<script>alert('x')</script>"
     facts = dict.fromkeys(("experiment", "description", "cluster", "command", "version"), text)
-    page = report.page({**judge(experiment, observed()), **facts, "started": "now"})
-    assert "<script>" not in page
-    assert page.count("&lt;script&gt;") >= 5
+    result = {**judge(experiment, observed()), **facts, "started": text}
+    for page in (report.page(result), report.comparison_page(result, result)):
+        assert "<script>" not in page
+        assert page.count("&lt;script&gt;") >= 6

@@ -1,4 +1,4 @@
-"""What a user's check of a Prometheus server says of its answers."""
+"""What users' own checks say of their answers."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ import asyncio
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from patience import seconds
 
 from cluster.chaos.checks import Asked
 from cluster.chaos.experiment import Check
@@ -49,3 +51,31 @@ def test_a_query_holds_while_it_has_a_result(status: int, body: str, told: str) 
         server.shutdown()
     assert told in problem
     assert bool(told) == bool(problem)
+
+
+@pytest.mark.parametrize(
+    ("source", "told"),
+    [
+        ("def whole(): assert 1 + 1 == 2", ""),
+        ("def whole(): assert [], 'no orders'", "exit code 1: AssertionError('no orders')"),
+        ("async def whole(): return False", "exit code 1: whole returned False"),
+        ("def hole(): pass", "checks.py has no function whole"),
+    ],
+)
+def test_a_function_holds_unless_it_raises_or_says_no(
+    tmp_path: Path, source: str, told: str
+) -> None:
+    (tmp_path / "checks.py").write_text(source)
+    check = Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")
+    problem = asyncio.run(Asked(check).ask())
+    assert problem.endswith(told)
+    assert bool(told) == bool(problem)
+
+
+def test_an_answer_that_is_no_http_fails_the_check() -> None:
+    handler = type("Handler", (Prometheus,), {"do_GET": lambda self: self.wfile.write(b"hi\n")})
+    with HTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.handle_request).start()
+        http = {"url": f"http://127.0.0.1:{server.server_port}/", "status": 200}
+        problem = asyncio.run(Asked(Check("shop", 1, seconds(), 0, http=http)).ask())
+    assert problem.startswith("no HTTP answer")

@@ -1,0 +1,30 @@
+"""Calls the function of a `python` check: `python -m cluster.chaos.python_check FILE:FUNCTION`.
+
+It has a process of its own, so that it can be ended when its time is up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import runpy
+import sys
+
+
+def problem(place: str) -> str | None:
+    """None if the check holds."""
+    file, _, name = place.rpartition(":")
+    sys.path.insert(0, os.path.dirname(file))
+    function = runpy.run_path(file).get(name)
+    if function is None:
+        return f"{file} has no function {name}"
+    result = function()
+    if inspect.iscoroutine(result):
+        result = asyncio.run(result)
+    return None if result is None or result else f"{name} returned {result!r}"
+
+
+if __name__ == "__main__":
+    sys.excepthook = lambda _kind, error, _traceback: print(repr(error), file=sys.stderr)
+    sys.exit(problem(sys.argv[1]))

@@ -1,0 +1,62 @@
+"""An experiment during a stress test, and one result of both.
+
+It has a process of its own: its checks would hold up the requests that are timed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import signal
+from collections.abc import Sequence
+
+from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+
+FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
+
+
+async def run(command: Sequence[str]) -> Row:
+    """The result that `raykube chaos run` prints. If cancelled, that of its early end."""
+    process = await asyncio.create_subprocess_exec(
+        *command, stdout=asyncio.subprocess.PIPE, process_group=0
+    )
+    try:
+        result: Row = json.loads(await _printed(process))
+    except ValueError:
+        reason = f"it ended without a result, with exit code {process.returncode}"
+        return {"verdict": UNDECIDED, "reasons": [reason]}
+    return result
+
+
+async def _printed(process: asyncio.subprocess.Process) -> bytes:
+    assert process.stdout is not None
+    printed = bytearray()
+    while not process.stdout.at_eof():
+        try:
+            printed += await process.stdout.read(1 << 20)
+        except asyncio.CancelledError:
+            with contextlib.suppress(ProcessLookupError):
+                process.send_signal(signal.SIGINT)
+    await process.wait()
+    return bytes(printed)
+
+
+def joined(stress: Row, experiment: Row) -> Row:
+    """The worse verdict, and what the experiment saw at the times of the stress test."""
+    verdicts = stress["verdict"], experiment["verdict"]
+    later_s = experiment.get("begunUnixSeconds", 0) - stress["begunUnixSeconds"]
+    figures = experiment.get("figures", {})
+    return stress | {
+        "verdict": max(verdicts, key=(PASSED, UNDECIDED, FAILED).index),
+        "reasons": [*stress["reasons"], *(f"experiment: {r}" for r in experiment["reasons"])],
+        "figures": stress["figures"] | {name: figures.get(name) for name in FIGURES},
+        "objectives": [*stress["objectives"], *experiment.get("objectives", ())],
+        "checks": experiment.get("checks", []),
+        "faults": _shifted(experiment.get("faults", ()), later_s),
+        "leaders": _shifted(experiment.get("leaders", ()), later_s),
+    }
+
+
+def _shifted(rows: Sequence[Row], later_s: float) -> list[Row]:
+    return [row | {"atSeconds": round(row["atSeconds"] + later_s, 2)} for row in rows]
