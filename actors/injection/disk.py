@@ -14,6 +14,8 @@ from typing import Any, cast
 from actors.seams.disk import SystemFile
 
 SECTOR_BYTES = 512
+REPLY_S = 0.5
+"""A write is not torn before the process has had this time to answer that it has the fault."""
 
 
 @dataclass(frozen=True)
@@ -35,6 +37,7 @@ class DiskFaults:
 
     def __init__(self) -> None:
         self._faults: list[DiskFault] = []
+        self._replied_s = 0.0
         self._sync, self._write, self._allocate = (
             SystemFile.sync, SystemFile.write_at, SystemFile.allocate,
         )  # fmt: skip
@@ -52,6 +55,7 @@ class DiskFaults:
         def write_at(file: SystemFile, offset: int, data: bytes) -> None:
             self._before_write()
             if any(fault.torn for fault in self._faults) and (torn := _torn(offset, data)):
+                time.sleep(max(0.0, self._replied_s - time.monotonic()))
                 self._write(file, *torn)
                 _end()
             flipped = any(fault.flipped_bits for fault in self._faults)
@@ -67,6 +71,7 @@ class DiskFaults:
 
     def add(self, fault: DiskFault) -> Callable[[], None]:
         self._faults.append(fault)
+        self._replied_s = time.monotonic() + REPLY_S
         return lambda: _end() if fault.flipped_bits else self._faults.remove(fault)
 
     def _before_sync(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 
 from actors.errors import ActorError
@@ -29,7 +29,7 @@ TARGET_TRIES, TARGET_RETRY_S = 20, 0.5
 
 @dataclass(frozen=True)
 class Done:
-    """What was broken, or why nothing was."""
+    """What was broken, and why not more was."""
 
     targets: list[str]
     problem: str = ""
@@ -51,26 +51,30 @@ class Actions:
         return done
 
     async def _try(self, fault: Fault) -> Done:
+        hit: list[str] = []
         try:
-            names = await self._hit(fault)
+            async for names in self._hit(fault):
+                hit += names
         except (ActorError, ApiError, ClientError, OSError) as error:
-            return Done([], str(error) or type(error).__name__)
-        return Done(names, "" if names else NOTHING_FITS)
+            return Done(hit, str(error) or type(error).__name__)
+        return Done(hit, "" if hit else NOTHING_FITS)
 
-    async def _hit(self, fault: Fault) -> list[str]:
-        """Returns what it has hit."""
+    async def _hit(self, fault: Fault) -> AsyncIterator[list[str]]:
+        """Yields what it has hit, step by step."""
         if fault.action == "KillRayHead":
             await ray_faults.kill_head(self._components, fault.for_s)
-            return ["Ray's head"]
-        names = await self._chosen(fault.target)
-        if fault.action == "KillRaylet":
-            return await ray_faults.kill_raylets(self._components, names, fault.for_s)
-        if fault.shape and names:
+            yield ["Ray's head"]
+        elif not (names := await self._chosen(fault.target)):
+            return
+        elif fault.action == "KillRaylet":
+            yield await ray_faults.kill_raylets(self._components, names, fault.for_s)
+        elif fault.shape:
             await self._cut_among(fault, names)
-            return names
-        for name in names:
-            await self._break(fault, name)
-        return names
+            yield names
+        else:
+            for name in names:
+                await self._break(fault, name)
+                yield [name]
 
     async def _cut_among(self, fault: Fault, names: list[str]) -> None:
         if len(names) < (fewest := partitions.FEWEST[fault.shape]):

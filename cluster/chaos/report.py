@@ -8,7 +8,7 @@ from importlib import resources
 from string import Template
 from typing import Any
 
-from cluster.chaos import comparison
+from cluster.chaos import comparison, targets
 from cluster.chaos.chart import LEGEND, chart
 from cluster.chaos.verdict import Row
 
@@ -91,7 +91,7 @@ def _objective(row: Row) -> Sequence[str]:
 
 
 def _fault(fault: Row) -> Sequence[str]:
-    what = ", ".join(fault["targets"]) or f"nothing: {fault['problem']}"
+    what = targets.told(fault["targets"], fault["problem"])
     lasted = f"{fault['forSeconds']:g} s" if fault["forSeconds"] else ""
     return f"{fault['atSeconds']:.1f} s", fault["action"], what, lasted
 

@@ -182,7 +182,7 @@ class Runner:
             "action": fault.action, "targets": done.targets, "problem": done.problem,
             "atSeconds": round(at_s, 2), "forSeconds": fault.for_s,
         })  # fmt: skip
-        what = ", ".join(done.targets) or f"nothing: {done.problem}"
+        what = targets.told(done.targets, done.problem)
         self._tell(f"{at_s:6.1f} s  {fault.action} {what}")
 
     async def _heal(self) -> None:

@@ -50,6 +50,13 @@ def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[
     return sorted(name for name in found if not target.zone or zones.get(name) == target.zone)
 
 
+def told(hit: Sequence[str], problem: str) -> str:
+    """What a fault has hit, and why not more."""
+    if not hit:
+        return f"nothing: {problem}"
+    return ", ".join(hit) + (f", but not all: {problem}" if problem else "")
+
+
 def by_machine(picture: Picture) -> list[set[str]]:
     """The components of each."""
     found: dict[str, set[str]] = {}

@@ -8,6 +8,7 @@ from typing import Any
 
 from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
+from cluster.chaos import targets
 from cluster.chaos.actions import Actions
 from cluster.chaos.experiment import Experiment, moments
 from cluster.chaos.experiment import Fault as Planned
@@ -69,7 +70,7 @@ class OfExperiment:
         async def break_at(moment_s: float, fault: Planned) -> None:
             await asyncio.sleep(moment_s)
             done = await actions.do(fault)
-            what = ", ".join(done.targets) or f"nothing: {done.problem}"
+            what = targets.told(done.targets, done.problem)
             told.append(f"{world.loop.time() - begun_s:6.1f} s  {fault.action} {what}")
 
         duration_s = self._experiment.duration_s

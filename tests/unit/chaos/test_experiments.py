@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 from importlib import resources
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
 from cluster.chaos import partitions, report, targets, verdict
+from cluster.chaos.actions import Actions, Done
 from cluster.chaos.experiment import Experiment, Target, moments, read
 from cluster.chaos.history import Call, Write
 from cluster.chaos.pod_lives import PodLives
@@ -142,6 +146,23 @@ def test_in_a_ring_each_reaches_a_majority_of_its_own(count: int) -> None:
     assert len(reached) == count
     assert all(count / 2 < len(each) < count for each in reached)
     assert all(name in cuts[other] for name in names for other in cuts[name])
+
+
+def done(components: mock.AsyncMock, **fault: Any) -> Done:
+    components.picture = lambda: PICTURE
+    actions = Actions(components, mock.Mock(), seeded_randomness(1))
+    return asyncio.run(actions.do(read(written(**fault)).faults[0]))
+
+
+def test_a_ring_of_three_is_not_made() -> None:
+    found = done(mock.AsyncMock(), action="Partition", shape="Ring")
+    assert found == Done([], "a Ring needs 4 components, and 3 fit")
+
+
+def test_what_was_hit_is_told_also_if_the_next_target_could_not_be() -> None:
+    components = mock.AsyncMock(**{"kill.side_effect": [None, ActorError("it is away")]})
+    found = done(components, target={"kind": "store", "percent": 100})
+    assert found == Done([components.kill.call_args_list[0].args[0]], "it is away")
 
 
 def wrote(revision: int, value: str) -> Call:
