@@ -89,9 +89,10 @@ class Writer:
 
     async def missing(self) -> list[str]:
         """Acknowledged writes that the cluster no longer has."""
+        before = [*self.acknowledged]  # a list need not have what is written while it is read
         answer: dict[str, Any] = await self._client.list("configmaps", self._namespace)
         present = {item["metadata"]["name"] for item in answer["items"]}
-        return [name for name in self.acknowledged if name not in present]
+        return [name for name in before if name not in present]
 
     async def close(self) -> None:
         await self._client.close()

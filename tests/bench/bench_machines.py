@@ -74,9 +74,10 @@ class Figures:
         self._seconds[name].append(seconds)
         print(f"{name} ({len(self._seconds[name])}): {seconds:.2f} s", file=sys.stderr)
 
-    def count(self, writes: dict[str, Any]) -> None:
+    def count(self, fault: str, writes: dict[str, Any]) -> None:
         self.acknowledged += writes["acknowledged_writes"]
         self.lost += writes["lost"]
+        print(f"{fault}: {json.dumps(writes)}", file=sys.stderr)
 
     def failed(self, what: str) -> None:
         self.failures.append(what)
@@ -160,7 +161,7 @@ def note_kills(printed: str, errors: str, figures: Figures) -> None:
     lines = [*map(json.loads, printed.splitlines())]
     for line in lines:
         if "lost" in line:
-            figures.count(line)
+            figures.count("kills", line)
         elif line.get("whole_again_s") is None:
             figures.failed(json.dumps(line))
         else:
@@ -219,7 +220,7 @@ def _writing(person: Person, figures: Figures, fault: str) -> Iterator[None]:
     if writer.returncode:
         figures.failed(f"{fault}: whether writes were lost is not known: {errors[-1000:]}")
         return
-    figures.count(writes := json.loads(printed))
+    figures.count(fault, writes := json.loads(printed))
     figures.took(f"{fault}: no write", writes["writes_gap_s"])
 
 
