@@ -14,6 +14,7 @@ import contextlib
 import json
 import os
 import socket
+import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -59,12 +60,24 @@ def is_served(folder: str) -> bool:
     return True
 
 
+def _connect(connection: socket.socket, path: str, timeout_s: float) -> None:
+    """A Unix socket with a timeout does not wait for room in a busy listener's backlog."""
+    end_s = time.monotonic() + timeout_s
+    while True:
+        try:
+            return connection.connect(path)
+        except BlockingIOError:
+            if time.monotonic() > end_s:
+                raise
+            time.sleep(0.05)
+
+
 def call(folder: str, request: dict[str, Any], *, timeout_s: float = 30.0) -> Any:
     """Ask the supervisor of the cluster in `folder`. Raises HostUnavailable or ActorError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(timeout_s)
         try:
-            connection.connect(socket_path(folder))
+            _connect(connection, socket_path(folder), timeout_s)
             connection.sendall(json.dumps(request).encode() + b"\n")
             reply = json.loads(connection.makefile("rb").readline() or b"{}")
         except (OSError, ValueError) as error:
