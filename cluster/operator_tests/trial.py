@@ -60,7 +60,7 @@ class _Run:
         self._test, self._folder, self._kube, self._operator = test, folder, on.kube, on.operator
         self._quiet_s, self._patience_s = quiet_s, patience_s
         self._log = AuditLog(on.audit_log)
-        self._asked_before = 0
+        self._asked_before, self._started_s = 0, 0.0
         self._disturbance = disturbances.Disturbance(self)
         self._problems: list[str] = []
 
@@ -147,15 +147,24 @@ class _Run:
     # ---- waiting
 
     def until(self, holds: Callable[[], bool], limit_s: float = 0.0) -> bool:
-        """Whether it came true in time. The log is read and the operator tended meanwhile."""
+        """Whether it came true in time. The log is read and the operator tended meanwhile.
+
+        The time that it takes to start again does not count against it.
+        """
         end_s = time.monotonic() + (limit_s or self._patience_s)
         while True:
             self._look()
+            if self._is_starting():
+                end_s = max(end_s, time.monotonic() + self._patience_s)
             if holds():
                 return True
             if time.monotonic() > end_s or len(self._operator.ended) > ENDS:
                 return False
             time.sleep(LOOK_S)
+
+    def _is_starting(self) -> bool:
+        silent = self.record.requests <= self._asked_before
+        return silent and time.monotonic() < self._started_s + START_S
 
     def _look(self) -> None:
         self._follow()
@@ -194,7 +203,7 @@ class _Run:
 
     def start(self) -> None:
         self._follow()
-        self._asked_before = self.record.requests
+        self._asked_before, self._started_s = self.record.requests, time.monotonic()
         self._operator.start()
 
     def revision(self) -> int:
