@@ -49,7 +49,7 @@ http.server.ThreadingHTTPServer((os.environ["POD_IP"], {PORT}), Handler).serve_f
 class Pods:
     """`count` of them, in the namespace that is given; with 0 nothing is done.
 
-    What cannot work on a cluster anyway is no reason to fail: then `working` is false.
+    What cannot work on a cluster anyway leaves the experiment undecided: `working` is false.
     """
 
     def __init__(self, client: Client, namespace: str, count: int, randomness: Randomness) -> None:

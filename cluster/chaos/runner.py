@@ -70,6 +70,7 @@ class Runner:
         members = Members(store, self._named(endpoints))
         try:
             if problem := await self._pods.start():
+                self._seen.without_pods = problem
                 self._tell(f"without pods, which do not work on this cluster: {problem}")
             await store.start(self._seams)
             await truth.start()
@@ -222,12 +223,13 @@ class Runner:
     async def _end(self, truth: Truth, workloads: WorkloadChecks, members: Members) -> None:
         self._pods.rest()
         await self._recover()
-        while any(workloads.unsettled()) and self._is_recovering():  # noqa: ASYNC110 - as `_settle`
-            await asyncio.sleep(LOOK_S)
+        await self._converge(workloads)
         await self._pods.recover(self._last_end_s + self._experiment.recovery_s)
         with contextlib.suppress(TimeoutError, StoreError):
             async with asyncio.timeout(SETTLE_S):
                 await self._settle()
+                await workloads.complete()
+        await self._converge(workloads)  # the load's last deletion may show only now
         self._seen.ended_s = time.monotonic()
         self._seen.checks = [*self._checked()]
         await self._tasks.stop()
@@ -242,6 +244,10 @@ class Runner:
         self._seen.calls = [*self._load.calls, *members.calls]
         self._seen.crashed = sorted(self._tasks.failures.counts)
         self._seen.watched = self._load.watched
+
+    async def _converge(self, workloads: WorkloadChecks) -> None:
+        while any(workloads.unsettled()) and self._is_recovering():  # noqa: ASYNC110 - as `_settle`
+            await asyncio.sleep(LOOK_S)
 
     def _is_recovering(self) -> bool:
         return time.monotonic() < self._last_end_s + self._experiment.recovery_s

@@ -45,6 +45,8 @@ class Observed:
     """Why it ended before its time."""
     interrupted: bool = False
     """Ended by hand."""
+    without_pods: str = ""
+    """Why the pods of the load did not work before the first fault."""
     crashed: Sequence[str] = ()
     """The kinds of its own tasks that an exception has ended."""
 
@@ -52,6 +54,8 @@ class Observed:
         """Why not all was seen that was to be."""
         if self.interrupted:
             yield "it was stopped before its time"
+        if self.without_pods:
+            yield f"it ran without the pods of spec.load.pods: {self.without_pods}"
         for kind in self.crashed:
             yield f"its own task {kind!r} has failed: the traceback is on standard error"
 

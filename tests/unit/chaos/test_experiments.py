@@ -200,7 +200,13 @@ def test_a_lost_write_fails_the_experiment(experiment: Experiment) -> None:
 
 @pytest.mark.parametrize(
     "unknown",
-    [{"writes": None}, {"faults": []}, {"calls": [], "writes": []}, {"crashed": ["check"]}],
+    [
+        {"writes": None},
+        {"faults": []},
+        {"calls": [], "writes": []},
+        {"crashed": ["check"]},
+        {"without_pods": "no image"},
+    ],
     ids=str,
 )
 def test_what_is_not_known_is_undecided_and_not_passed(
