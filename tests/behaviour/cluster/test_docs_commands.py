@@ -43,7 +43,7 @@ ELSEWHERE = {
         "--service-cluster-ip-range 10.96.0.0/16,fd00:10:96::/112",
     ],
     "tests/behaviour/cluster/test_faults.py": [
-        "raykube chaos run store-leader-killed",
+        "raykube chaos run store-leader-killed --writes 50/s",
         "raykube chaos run mine.yaml --report page.html",
         "raykube chaos report",
         "raykube chaos serve",
