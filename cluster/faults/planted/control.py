@@ -8,7 +8,7 @@ from typing import Any
 
 from actors.simulation.patching import Patch, replace, several
 from actors.supervision import Supervised
-from cluster.client import elected, reflector, rest, term
+from cluster.client import elected, reflector, rest, term, transport
 from cluster.client.errors import ClientError
 from cluster.client.leader_election import LeaderElector
 from cluster.controllers import framework
@@ -188,7 +188,10 @@ PLANTED: dict[str, Patch] = {
     "a watch that broke is not taken up again": replace(
         reflector.Reflector, "_failed", _never_resumed
     ),
-    "a refused write counts as done": replace(rest.Client, "raw", _refused_is_done),
+    "a refused write counts as done": several(
+        replace(rest.Client, "raw", _refused_is_done),
+        replace(transport, "_elsewhere", _nothing),
+    ),
     "whoever was refused once gives up": replace(rest.Client, "raw", _gives_up),
     "nobody takes over a lease that was not released": replace(
         LeaderElector, "_held_by_other", _held_for_ever
