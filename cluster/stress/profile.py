@@ -10,6 +10,7 @@ from pathlib import Path
 from cluster.machinery import config_files
 from cluster.machinery.cel.clock import parse_duration
 from cluster.machinery.customresources.documents import Documents
+from cluster.machinery.meta import Object
 
 KUBERNETES, FAULTS = "kubernetes", "faults"
 POD_START = "podStart"
@@ -26,7 +27,12 @@ def read(name: str) -> Profile:
     """Raises OSError, or ValueError with everything that is wrong."""
     own = resources.files(__package__)
     file = own.joinpath("profiles", f"{name}.yaml") if name in (KUBERNETES, FAULTS) else Path(name)
-    documents = Documents(own.joinpath("definition.yaml").read_bytes())
-    spec = documents.read(config_files.parse(file.read_bytes(), name))["spec"]
+    return parse(config_files.parse(file.read_bytes(), name))
+
+
+def parse(document: Object) -> Profile:
+    """Raises ValueError."""
+    definition = resources.files(__package__).joinpath("definition.yaml").read_bytes()
+    spec = Documents(definition).read(document)["spec"]
     p99_s = {what: parse_duration(text).ns / 1e9 for what, text in spec["p99"].items()}
     return Profile(p99_s, spec["failedRequestsPercent"])

@@ -18,6 +18,7 @@ from cluster.kubelet import configuration
 from cluster.kubelet.images import settings
 from cluster.machinery import defaulting, resources, validation
 from cluster.operator_tests import written
+from cluster.stress import profile
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -69,6 +70,8 @@ def check_manifest(manifest: Any) -> None:
         experiment.read(manifest)
     elif manifest.get("kind") == "OperatorTest":
         written.read(manifest)
+    elif manifest.get("kind") == "StressProfile":
+        profile.parse(manifest)
     elif "kind" in manifest:
         defaulting.apply(manifest)
         if resources.for_kind(manifest["apiVersion"], manifest["kind"]).namespaced:
