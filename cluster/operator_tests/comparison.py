@@ -26,6 +26,7 @@ OWN_LIFE = frozenset({
 """Fields that are others in each run, wherever they stand."""
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 _TOKEN_VOLUME = re.compile(r"(?<=kube-api-access-)[a-z0-9]{5}")
+_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MISSING = None
 WHOLE = ""
 """The path of an object as a whole."""
@@ -88,7 +89,7 @@ def _generated_names(objects: Iterable[Object]) -> Mapping[str, str]:
 
 def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterator[tuple[str, Any]]:
     if isinstance(value, dict) and value:
-        for key, below in value.items():
+        for key, below in _entries(value, generated):
             if key not in OWN_LIFE:
                 yield from _fields(below, generated, f"{path}.{key}" if path else key)
     elif isinstance(value, list) and value:
@@ -96,6 +97,14 @@ def _fields(value: Any, generated: Mapping[str, str], path: str = "") -> Iterato
             yield from _fields(below, generated, f"{path}[{number}]")
     else:
         yield path, _steady(value, generated) if isinstance(value, str) else value
+
+
+def _entries(value: Object, generated: Mapping[str, str]) -> Iterator[tuple[str, Any]]:
+    """Those whose key is a uid are numbered in the order of what they hold."""
+    yield from ((key, below) for key, below in value.items() if not _UID.fullmatch(key))
+    by_uid = [below for key, below in value.items() if _UID.fullmatch(key)]
+    by_uid.sort(key=lambda below: json.dumps(dict(_fields(below, generated)), sort_keys=True))
+    yield from ((f"UID{number}", below) for number, below in enumerate(by_uid, 1))
 
 
 def _steady(text: str, generated: Mapping[str, str]) -> str:
@@ -147,5 +156,5 @@ def _fits(rule: Ignored, found: Difference) -> bool:
     return (
         fnmatchcase(kind, rule.kind)
         and fnmatchcase(name, rule.name)
-        and fnmatchcase(found.field, rule.field)
+        and any(fnmatchcase(found.field, rule.field + below) for below in ("", ".*", "[[]*"))
     )

@@ -1,0 +1,27 @@
+"""What may differ between the ends of two runs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cluster.operator_tests.comparison import Expected, State, differences, state
+from cluster.operator_tests.written import Ignored
+
+A, B, C, D = (f"{letter * 8}-0000-0000-0000-000000000000" for letter in "abcd")
+
+
+def ended(**status: Any) -> State:
+    return state([{"kind": "Flow", "metadata": {"name": "x"}, "status": status}])
+
+
+def test_entries_by_uid_are_compared_by_what_they_hold() -> None:
+    good = ended(tasks={A: "done", B: "skipped"})
+    assert differences(good, ended(tasks={C: "skipped", D: "done"})) == []
+    (wrong,) = differences(good, ended(tasks={C: "failed", D: "done"}))
+    assert (wrong.expected, wrong.found) == ("skipped", "failed")
+
+
+def test_all_that_is_below_an_ignored_field_may_differ() -> None:
+    rule = Ignored(kind="Flow", name="*", field="status.peer")
+    expected = Expected([ended(peer={"a": 1}, peers=1)], [rule])
+    assert [each.field for each in expected.compare(ended(peer=[2], peers=2))] == ["status.peers"]
