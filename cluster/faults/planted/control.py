@@ -68,6 +68,16 @@ def _quickly_tired(original: Any) -> Any:
     return follow
 
 
+def _quiet_is_no_failure(original: Any) -> Any:
+    """During a back-off it would miss pods also without a fault."""
+
+    async def failed(self: Any, error: Exception) -> None:
+        if not isinstance(error, TimeoutError):
+            await original(self, error)
+
+    return failed
+
+
 def _any_list(original: Any) -> Any:
     async def page(self: Any, token: str) -> Any:
         if self._client.user_agent != SCHEDULER:
@@ -180,6 +190,7 @@ PLANTED: dict[str, Patch] = {
     "the scheduler replaces quiet watches by new ones from then on": several(
         replace(reflector.Reflector, "_watch", _resumed_after(0.0)),
         replace(scheduling.Term, "_follow", _quickly_tired),
+        replace(reflector.Reflector, "_failed", _quiet_is_no_failure),
     ),
     "the scheduler lists what a cache has, and follows what is new": several(
         replace(reflector.Reflector, "_page", _any_list),
