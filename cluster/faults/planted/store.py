@@ -57,7 +57,8 @@ def _lease_by_the_wall(original: Any) -> Any:
         wall = self._seams.clock.wall
 
         def confirmed(leads: bool) -> None:
-            self.surely_until_s = wall() + LEASE_S if leads else 0.0
+            longest_s = max(wall() + LEASE_S, getattr(self, "surely_until_s", 0.0))
+            self.surely_until_s = longest_s if leads else 0.0
             done(leads)
 
         if self.raft.is_leader and wall() < getattr(self, "surely_until_s", 0.0):
