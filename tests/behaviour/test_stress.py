@@ -28,5 +28,5 @@ def test_pods_that_never_start_fail_the_test(monkeypatch: pytest.MonkeyPatch) ->
     impatient = replace(PROFILE, p99_s={**PROFILE.p99_s, profile.POD_START: 0.05})
     with dev_cluster() as kube:  # none of its nodes is for these pods
         result = asyncio.run(runner.run(kube.kubeconfig, Plan(2, 0, 0, 0.1), impatient, print))
-    assert result["verdict"] == "Failed"
+    assert (result["verdict"], result["figures"]["failedRequests"]) == ("Failed", 0)
     assert any("starts of pods" in reason for reason in result["reasons"])
