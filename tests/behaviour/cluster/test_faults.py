@@ -210,20 +210,20 @@ def test_pods_of_a_node_that_stays_down_are_replaced_elsewhere(cluster, namespac
     )  # fmt: skip
 
 
-BRIDGE = """
+HARMLESS = """
   faults:
-  - {action: Partition, shape: Bridge, target: {kind: store}, after: 1s, for: 1s}
+  - {action: Clock, clock: {ahead: 1s}, target: {kind: store, percent: 100}, after: 1s, for: 1s}
 """
 
 
 def test_a_stress_test_tells_how_the_cluster_did_and_leaves_nothing(cluster, tmp_path):
-    (file := tmp_path / "bridge.yaml").write_text(HEAD + BRIDGE)
+    (file := tmp_path / "harmless.yaml").write_text(HEAD + HARMLESS)
     words = ("--nodes=3", "--pods=20", "--churn=5/s", "--watchers=2", "--duration=3s")
     done = cluster.raykube("stress", *words, f"--faults={file}", "-o", "json", check=False)
     result = json.loads(done.stdout)  # its verdict depends on the machine's speed
     figures, (fault,) = result["figures"], result["faults"]
     assert (len(fault["targets"]), figures["lostWrites"]) == (3, 0), done.stdout
     assert figures["podsStarted"] >= 20, done.stdout
-    assert figures["failedRequests"] < figures["requests"] / 2, done.stdout
+    assert figures["failedRequests"] == 0, done.stdout
     assert figures["watchedMegabytesPerSecond"] > 0
     assert "stress" not in cluster.out("get", "nodes")
