@@ -16,10 +16,11 @@ import ssl
 import stat
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, cast
 from weakref import WeakSet
 
+from actors.injection.impairment import Impairment
 from actors.injection.relay import Relay
 from actors.seams.network import Network, ProtocolFactory
 from actors.tasks import Tasks
@@ -29,31 +30,14 @@ RETRANSMISSION_S = 0.2
 
 
 @dataclass(frozen=True, eq=False)
-class LinkRule:
-    """What happens to data on links to these addresses, each way."""
+class LinkRule(Impairment):
+    """For links to these addresses, which share the bandwidth. A piece is lost once at most."""
 
     to: frozenset[Address]
-    cut: bool = False
-    delay_s: float = 0.0
-    jitter_s: float = 0.0
-    loss: float = 0.0
-    """The share of pieces that are lost once."""
-    bytes_per_s: float = 0.0
-    """For all of these links together. 0: as many as they carry."""
-    _free_s: dict[str, float] = field(default_factory=dict, init=False)
-    """By direction: when all that was sent has passed."""
 
     def late_s(self, randomness: random.Random) -> float:
         lost = randomness.random() < self.loss
-        return self.delay_s + randomness.uniform(0.0, self.jitter_s) + lost * RETRANSMISSION_S
-
-    def queue(self, size_bytes: int, direction: str, now_s: float) -> float:
-        """The seconds until these bytes have passed, behind those that were sent before."""
-        if not self.bytes_per_s:
-            return 0.0
-        begin_s = max(now_s, self._free_s.get(direction, now_s))
-        self._free_s[direction] = begin_s + size_bytes / self.bytes_per_s
-        return self._free_s[direction] - now_s
+        return self.latency_s(randomness) + lost * RETRANSMISSION_S
 
 
 class LinkFaults:

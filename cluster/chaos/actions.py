@@ -9,12 +9,13 @@ from dataclasses import dataclass
 
 from actors.errors import ActorError
 from actors.seams import Randomness
-from cluster.chaos import draining, partitions, ray_faults, targets
+from cluster.chaos import draining, partitions, pod_links, ray_faults, targets
 from cluster.chaos.components import Components
 from cluster.chaos.experiment import Fault, Target
 from cluster.client import Client, ClientError
 from cluster.client.pods import evict
 from cluster.machinery import meta
+from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 INJECTED = {
@@ -64,6 +65,9 @@ class Actions:
         if fault.action == "KillRayHead":
             await ray_faults.kill_head(self._components, fault.for_s)
             yield ["Ray's head"]
+        elif fault.of_links and fault.target.of_pods:
+            async for names in self._break_pod_links(fault):
+                yield names
         elif not (names := await self._chosen(fault.target)):
             return
         elif fault.action == "KillRaylet":
@@ -85,23 +89,35 @@ class Actions:
             )
 
     async def _chosen(self, target: Target) -> list[str]:
-        if not target.of_pods:
-            fitting = await self._fitting(target)
-            return targets.choose(fitting, target, self._randomness)
+        found = [*await self._pods(target)] if target.of_pods else await self._fitting(target)
+        return targets.choose(found, target, self._randomness)
+
+    async def _pods(self, target: Target) -> dict[str, Object]:
         found = await self._client.list("pods", target.namespace, label_selector=target.selector)
-        running = [p for p in found["items"] if (p.get("status") or {}).get("phase") == "Running"]
-        alive = [meta.name(p) for p in running if not p["metadata"].get("deletionTimestamp")]
-        return targets.choose(sorted(alive), target, self._randomness)
+        zones = await self._zones_of_nodes() if target.zone else {}
+        return targets.fitting_pods(target, found["items"], zones)
+
+    async def _break_pod_links(self, fault: Fault) -> AsyncIterator[list[str]]:
+        pods = pod_links.linked(await self._pods(fault.target))
+        peers = pod_links.linked(await self._pods(fault.to)) if fault.to else {}
+        if fault.to and not peers:
+            return
+        chosen = [pods[name] for name in targets.choose([*pods], fault.target, self._randomness)]
+        for node, there in pod_links.by_node(chosen).items():
+            settings = pod_links.settings(fault, there, peers.values())
+            await self._components.inject(node, "pod-links", settings, fault.for_s)
+            yield [*map(meta.name, there)]
 
     async def _fitting(self, target: Target) -> list[str]:
         zones = await self._zones() if target.zone else {}
         return targets.fitting(target, self._components.picture(), zones)
 
     async def _zones(self) -> Mapping[str, str]:
+        return targets.zones(self._components.picture(), await self._zones_of_nodes())
+
+    async def _zones_of_nodes(self) -> Mapping[str, str]:
         nodes = (await self._client.list("nodes"))["items"]
-        return targets.zones(
-            self._components.picture(), {meta.name(n): meta.zone(n) for n in nodes}
-        )
+        return {meta.name(node): meta.zone(node) for node in nodes}
 
     async def _break(self, fault: Fault, name: str) -> None:
         if fault.action == "DeletePod":
@@ -116,7 +132,7 @@ class Actions:
             await self._components.kill(name, fault.for_s, power_off=power_off)
         elif fault.action == "Restart":
             await self._components.restart(name)
-        elif fault.action in ("Partition", "Network"):
+        elif fault.of_links:
             await self._break_links(fault, name)
         else:
             kind = INJECTED[fault.action]

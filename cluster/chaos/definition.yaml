@@ -156,15 +156,15 @@ spec:
                           description: One component, such as store-0.
                           type: string
                         zone:
-                          description: "Components of this zone, all of them if `kind` is not given. It is the label topology.kubernetes.io/zone of nodes; other components are where all nodes of their machine are."
+                          description: "Pods or components of this zone, all components if `kind` is not given. It is the label topology.kubernetes.io/zone of nodes; other components are where all nodes of their machine are."
                           type: string
                         leader:
                           description: Only the one that leads, or only the others.
                           type: boolean
                         pods:
-                          description: Running pods, for DeletePod and EvictPod.
+                          description: Running pods, for DeletePod, EvictPod, Partition and Network.
                           type: object
-                          properties:
+                          properties: &pods
                             namespace: {type: string, default: default}
                             selector: {type: string, description: As `kubectl -l` takes it.}
                         count: {type: integer, minimum: 1}
@@ -178,7 +178,7 @@ spec:
                     every: {type: string, format: duration, description: Again and again until the duration is over.}
                     for: {type: string, format: duration, default: 5s, description: How long it lasts. A killed component stays down for it.}
                     to:
-                      description: "For Partition and Network: only links to all components that fit this."
+                      description: "For Partition and Network: only links to all components, or all pods, that fit this."
                       type: object
                       minProperties: 1
                       properties:
@@ -188,12 +188,13 @@ spec:
                         name: {type: string}
                         zone: {type: string}
                         leader: {type: boolean}
+                        pods: {type: object, properties: *pods}
                     shape:
                       description: "For Partition: cuts among all that fit the target. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
                       type: string
                       enum: [Bridge, Ring]
                     oneWay:
-                      description: "For Partition and Network: only connections that the target opens."
+                      description: "For Partition and Network: only connections that a component opens, or packets that a pod sends."
                       type: boolean
                       default: false
                     network:
@@ -202,6 +203,7 @@ spec:
                         delay: {type: string, format: duration, default: 0s}
                         jitter: {type: string, format: duration, default: 0s}
                         lossPercent: {type: number, minimum: 0, maximum: 100, default: 0}
+                        reorderPercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets skip the delay, and overtake others."}
                         bandwidth: {type: string, description: "Bytes per second, as a quantity: 100Ki"}
                     disk:
                       type: object
@@ -271,8 +273,16 @@ spec:
                     message: disk belongs to the action Disk
                   - rule: "(self.action == 'Clock') == has(self.clock)"
                     message: clock belongs to the action Clock
-                  - rule: "(self.action in ['DeletePod', 'EvictPod']) == (has(self.target) && has(self.target.pods))"
-                    message: target.pods belongs to the actions DeletePod and EvictPod
+                  - rule: "self.action in ['Partition', 'Network'] || (self.action in ['DeletePod', 'EvictPod']) == (has(self.target) && has(self.target.pods))"
+                    message: DeletePod and EvictPod need target.pods, which only Partition and Network take too
+                  - rule: "!has(self.to) || !has(self.target) || has(self.to.pods) == has(self.target.pods)"
+                    message: target and to are both pods, or both components
+                  - rule: "!has(self.shape) || !has(self.target) || !has(self.target.pods)"
+                    message: shape is for components, not for pods
+                  - rule: "!has(self.network) || !has(self.network.reorderPercent) || (has(self.target) && has(self.target.pods))"
+                    message: reorderPercent is for pods. Between components TCP restores the order, which takes time, so use jitter
+                  - rule: "!has(self.network) || !has(self.network.reorderPercent) || self.network.delay > duration('0s')"
+                    message: reorderPercent needs a delay, which these packets skip
                   - rule: "self.action != 'Drain' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
                     message: the action Drain needs nodes as its target
                   - rule: "self.action != 'PIDs' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"

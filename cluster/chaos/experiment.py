@@ -37,7 +37,7 @@ class Target:
     @property
     def is_zone(self) -> bool:
         """Everything in it."""
-        return bool(self.zone) and not self.kind
+        return bool(self.zone) and not self.kind and not self.of_pods
 
 
 @dataclass(frozen=True)
@@ -55,6 +55,10 @@ class Fault:
     """Of the action, as `actors.injection` takes them."""
     shape: str = ""
     """Of a partition among the targets: see `partitions`."""
+
+    @property
+    def of_links(self) -> bool:
+        return self.action in ("Partition", "Network")
 
 
 @dataclass(frozen=True)
@@ -159,7 +163,8 @@ def _target(found: Object) -> Target:
     pods = found.get("pods")
     chosen: Object = {name: found.get(name) for name in ("leader", "count", "percent")}
     if pods is not None:
-        return Target(namespace=pods["namespace"], selector=pods.get("selector", ""), **chosen)
+        where = {"namespace": pods["namespace"], "zone": found.get("zone", "")}
+        return Target(selector=pods.get("selector", ""), **where, **chosen)
     named = {name: found.get(name, "") for name in ("kind", "name", "zone")}
     return Target(**named, **chosen)
 
@@ -169,13 +174,7 @@ def _settings(found: Object) -> Mapping[str, Any]:
         case "Partition":
             return {"cut": True}
         case "Network":
-            network = found["network"]
-            return {
-                "delay_s": _seconds(network["delay"]),
-                "jitter_s": _seconds(network["jitter"]),
-                "loss": network["lossPercent"] / 100,
-                "bytes_per_s": quantity.value(network.get("bandwidth", "0")),
-            }
+            return _network(found["network"])
         case "Disk":
             disk = found["disk"]
             state = {name: disk[name] for name in ("full", "failing", "torn")}
@@ -193,6 +192,16 @@ def _settings(found: Object) -> Mapping[str, Any]:
         case "DNS":
             return _dns(found["dns"])
     return {}
+
+
+def _network(found: Object) -> Object:
+    reorder = {"reorder": found["reorderPercent"] / 100} if "reorderPercent" in found else {}
+    return reorder | {
+        "delay_s": _seconds(found["delay"]),
+        "jitter_s": _seconds(found["jitter"]),
+        "loss": found["lossPercent"] / 100,
+        "bytes_per_s": quantity.value(found.get("bandwidth", "0")),
+    }
 
 
 def _api(found: Object) -> Object:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from actors.seams import Randomness
 from cluster.chaos.experiment import Target
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
 
 Picture = Mapping[str, Mapping[str, Any]]
 """What the supervisor publishes: components by name."""
@@ -48,6 +50,19 @@ def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[
             if (name == leader(picture, picture[name]["kind"])) == target.leader
         ]
     return sorted(name for name in found if not target.zone or zones.get(name) == target.zone)
+
+
+def fitting_pods(
+    target: Target, pods: Iterable[Object], zones: Mapping[str, str]
+) -> dict[str, Object]:
+    """Of those that its selector finds, the ones that run, by name. `zones`: of nodes."""
+    running = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
+    return {
+        meta.name(pod): pod
+        for pod in sorted(running, key=meta.name)
+        if not pod["metadata"].get("deletionTimestamp")
+        and target.zone in ("", zones.get(pod["spec"].get("nodeName")))
+    }
 
 
 def told(hit: Sequence[str], problem: str) -> str:

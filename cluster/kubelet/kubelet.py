@@ -38,6 +38,7 @@ from cluster.kubelet.handlers import Handlers
 from cluster.kubelet.images import access as image_access
 from cluster.kubelet.images import local
 from cluster.kubelet.images.local import LocalImages
+from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
 from cluster.kubelet.node_agent import NodeAgent, NodeFacts
 from cluster.kubelet.node_paths import NodePaths
@@ -96,6 +97,7 @@ class Kubelet:
         data_dir = os.path.abspath(config["data_dir"])
         os.makedirs(data_dir, mode=0o755, exist_ok=True)
         await wiring.join_network(config, data_dir)
+        self._link_faults = PodLinkFaults(data_dir, seams.randomness)
         groups = choice.groups(config, data_dir)
         self._runtime = choice.make(config, data_dir, seams, groups)
         await self._runtime.start(self._wake)
@@ -484,7 +486,7 @@ class Kubelet:
 
     def faults(self) -> dict[str, Callable[[Any], Callable[[], None]]]:
         """Those for its pods. See `actors.injection`."""
-        return {"pids": self._refuse_processes}
+        return {"pids": self._refuse_processes, "pod-links": self._link_faults.begin}
 
     def _refuse_processes(self, _settings: Any) -> Callable[[], None]:
         if self._node.groups is None:

@@ -6,9 +6,12 @@ import asyncio
 import logging
 import shutil
 import subprocess
+from collections.abc import Collection
 
 from cluster.netfilter import iptables
 from cluster.netfilter.families import V4, Family
+from cluster.netfilter.iptables import Hook
+from cluster.netfilter.objects import Objects
 
 log = logging.getLogger(__name__)
 
@@ -50,6 +53,13 @@ def delete_table(name: str, family: Family = V4) -> None:
     """One that is not there is as wanted."""
     if has_nft():
         run("nft", "delete", "table", family.ip, name)
+
+
+def make_chains(owner: str, every: Objects, hooks: Collection[Hook], family: Family) -> None:
+    """Of iptables, in place of those that the owner had. Raises OSError."""
+    there = _output(f"{family.iptables}-save")
+    text = iptables.creation(there, iptables.prefix(owner), every, hooks)
+    _output(*restoring(family), text=text)
 
 
 def delete_chains(owner: str, family: Family = V4) -> None:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from cluster.netfilter.objects import Objects
 
-_TABLES = ("nat", "filter")
+_TABLES = ("nat", "filter", "mangle")
 _FIRST = "-FIRST"
 _UNKNOWN = ("?",)
 """In place of the rules of a chain that is there already."""

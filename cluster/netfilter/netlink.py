@@ -118,13 +118,13 @@ class Netlink:
         """A virtual cable: `name` here and `peer` in the namespace of that descriptor."""
         other = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, peer) + _number(_IFLA_MTU, mtu)
         other += _number(_IFLA_NAMESPACE, namespace)
-        self._add_link(name, "veth", _attribute(_VETH_PEER, other), mtu)
+        self._add_link(name, "veth", attribute(_VETH_PEER, other), mtu)
 
     def add_overlay(self, name: str, network: int, port: int, address: str) -> None:
         """A VXLAN link from this machine's `address`, which learns nothing by itself."""
-        data = _number(_VXLAN_ID, network) + _attribute(_VXLAN_LOCAL, socket.inet_aton(address))
-        data += _attribute(_VXLAN_PORT, struct.pack("!H", port))
-        data += _attribute(_VXLAN_LEARNING, b"\0")
+        data = _number(_VXLAN_ID, network) + attribute(_VXLAN_LOCAL, socket.inet_aton(address))
+        data += attribute(_VXLAN_PORT, struct.pack("!H", port))
+        data += attribute(_VXLAN_LEARNING, b"\0")
         self._add_link(name, "vxlan", data)
 
     def add_dummy(self, name: str) -> None:
@@ -132,10 +132,10 @@ class Netlink:
         self._add_link(name, "dummy", b"")
 
     def _add_link(self, name: str, kind: str, data: bytes, mtu: int = 0) -> None:
-        info = _text(_INFO_KIND, kind) + (_attribute(_INFO_DATA, data) if data else b"")
+        info = _text(_INFO_KIND, kind) + (attribute(_INFO_DATA, data) if data else b"")
         body = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, name)
         body += _number(_IFLA_MTU, mtu) if mtu else b""
-        self._change(_NEW_LINK, body + _attribute(_IFLA_INFO, info), _CREATE | _EXCLUSIVE)
+        self._change(_NEW_LINK, body + attribute(_IFLA_INFO, info), _CREATE | _EXCLUSIVE)
 
     def remove_link(self, name: str) -> None:
         """As all removals: what is gone already is as wanted."""
@@ -145,7 +145,7 @@ class Netlink:
         self._change(_NEW_LINK, _LINK.pack(0, 0, index, _UP, _UP))
 
     def set_hardware_address(self, index: int, address: bytes) -> None:
-        body = _LINK.pack(0, 0, index, 0, 0) + _attribute(_IFLA_ADDRESS, address)
+        body = _LINK.pack(0, 0, index, 0, 0) + attribute(_IFLA_ADDRESS, address)
         self._change(_NEW_LINK, body)
 
     def add_address(self, address: str, index: int) -> None:
@@ -165,8 +165,8 @@ class Netlink:
     def add_neighbour(self, address: str, hardware: bytes, index: int) -> None:
         """Who has `address` on a link, so that nobody need be asked."""
         body = _neighbour(_family(address), index)
-        body += _attribute(_NEIGHBOUR_ADDRESS, _packed(address))
-        body += _attribute(_NEIGHBOUR_HARDWARE, hardware)
+        body += attribute(_NEIGHBOUR_ADDRESS, _packed(address))
+        body += attribute(_NEIGHBOUR_HARDWARE, hardware)
         self._change(_NEW_NEIGHBOUR, body, _CREATE | _REPLACE)
 
     def answered_for(self) -> set[tuple[str, int]]:
@@ -189,8 +189,8 @@ class Netlink:
 
     def add_far_end(self, hardware: bytes, machine: str, index: int) -> None:
         """The machine behind an overlay that has a hardware address."""
-        body = _neighbour(socket.AF_BRIDGE, index) + _attribute(_NEIGHBOUR_HARDWARE, hardware)
-        body += _attribute(_NEIGHBOUR_ADDRESS, socket.inet_aton(machine))
+        body = _neighbour(socket.AF_BRIDGE, index) + attribute(_NEIGHBOUR_HARDWARE, hardware)
+        body += attribute(_NEIGHBOUR_ADDRESS, socket.inet_aton(machine))
         self._change(_NEW_NEIGHBOUR, body, _CREATE | _REPLACE)
 
     def _change(self, kind: int, body: bytes, flags: int = 0) -> None:
@@ -204,17 +204,17 @@ class Netlink:
                 raise
 
 
-def _attribute(kind: int, value: bytes) -> bytes:
+def attribute(kind: int, value: bytes) -> bytes:
     size = 4 + len(value)
     return struct.pack("=HH", size, kind) + value + bytes(-size % 4)
 
 
 def _text(kind: int, value: str) -> bytes:
-    return _attribute(kind, value.encode() + b"\0")
+    return attribute(kind, value.encode() + b"\0")
 
 
 def _number(kind: int, value: int) -> bytes:
-    return _attribute(kind, struct.pack("=I", value))
+    return attribute(kind, struct.pack("=I", value))
 
 
 def _family(address: str) -> socket.AddressFamily:
@@ -230,7 +230,7 @@ def _address(address: str, index: int) -> bytes:
     packed = _packed(address)
     flags = _NO_DETECTION if _family(address) == socket.AF_INET6 else 0
     head = struct.pack("=BBBBI", _family(address), len(packed) * 8, flags, _UNIVERSE, index)
-    return head + _attribute(_ADDRESS, packed) + _attribute(_LOCAL_ADDRESS, packed)
+    return head + attribute(_ADDRESS, packed) + attribute(_LOCAL_ADDRESS, packed)
 
 
 def _found(attributes: bytes, wanted: int) -> bytes | None:
@@ -251,7 +251,7 @@ def _neighbour(family: int, index: int, flags: int = 0) -> bytes:
 
 def _for_another(address: str, index: int) -> bytes:
     body = _neighbour(_family(address), index, _FOR_ANOTHER)
-    return body + _attribute(_NEIGHBOUR_ADDRESS, _packed(address))
+    return body + attribute(_NEIGHBOUR_ADDRESS, _packed(address))
 
 
 def _route(route: Route) -> bytes:
@@ -265,7 +265,7 @@ def _route(route: Route) -> bytes:
         _KINDS[route.kind], _RTNH_ON_LINK if route.on_link else 0,
     )  # fmt: skip
     parts: Sequence[tuple[int, str]] = ((_GATEWAY, route.gateway), (_SOURCE, route.source))
-    body = _attribute(_TARGET, _packed(network)) if int(length) else b""
-    body += b"".join(_attribute(kind, _packed(value)) for kind, value in parts if value)
+    body = attribute(_TARGET, _packed(network)) if int(length) else b""
+    body += b"".join(attribute(kind, _packed(value)) for kind, value in parts if value)
     body += _number(_LINK_INDEX, route.index) if route.index else b""
     return head + body + (_number(_METRIC, route.metric) if route.metric else b"")

@@ -42,6 +42,8 @@ def refusals(experiment: Experiment) -> Iterator[str]:
         where, settings = f"spec.faults[{number}]", fault.settings
         if fault.action not in ACTIONS:
             yield f"{where}: {fault.action} is not simulated"
+        elif fault.of_links and fault.target.of_pods:
+            yield f"{where}: links of pods are not simulated"
         elif fault.action == "Network" and settings["bytes_per_s"]:
             yield f"{where}.network.bandwidth is not simulated"
         elif fault.action == "Clock" and settings["drift"]:

@@ -9,14 +9,17 @@ from typing import Any
 
 from dnslib import RCODE
 
-from actors.simulation.patching import Patch, replace
+from actors.simulation.patching import Patch, replace, several
 from cluster.dns.server import UdpServer
+from cluster.kubelet import probes
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.eviction.thresholds import Threshold
 from cluster.kubelet.kubelet import Kubelet
+from cluster.kubelet.prober import ContainerProber
 from cluster.kubelet.runtimes.process import ProcessRuntime
 
 AT_ONCE = 5
+PROBE_S = 0.2
 SPARED_BYTES = 700 << 20
 
 
@@ -100,6 +103,22 @@ def _places_for_queries(original: Any) -> Any:
     return answer
 
 
+def _unready_is_dead(original: Any) -> Any:
+    def health(self: Any) -> Any:
+        found = original.fget(self)
+        self.was_ready = found.ready or vars(self).get("was_ready", False)
+        return changed(found, live=found.ready or not self.was_ready)
+
+    return property(health)
+
+
+def _probes_in_a_hurry(original: Any) -> Any:
+    return lambda probe: changed(original(probe), timeout_s=PROBE_S)
+
+
+UNREADY = "a container that is no longer ready is started again"
+HURRIED = "probes wait 0.2 s, and a container that is no longer ready is started again"
+
 PLANTED: dict[str, Patch] = {
     "a kubelet that starts ends the pods that run": replace(
         ProcessRuntime, "start", _started_afresh
@@ -118,6 +137,11 @@ PLANTED: dict[str, Patch] = {
     "the cluster's DNS forgets no query without an answer": replace(
         UdpServer, "_answer", _places_for_queries
     ),
+    UNREADY: replace(ContainerProber, "health", _unready_is_dead),
+    HURRIED: several(
+        replace(ContainerProber, "health", _unready_is_dead),
+        replace(probes.Settings, "of", _probes_in_a_hurry),
+    ),
 }
 
 EXPERIMENTS = {
@@ -130,4 +154,6 @@ EXPERIMENTS = {
     "node-out-of-pids": "pods end when they have all processes that they may have",
     "dns-failing": "the cluster's DNS keeps failures",
     "dns-silent": "the cluster's DNS forgets no query without an answer",
+    "pods-cut-off": UNREADY,
+    "pod-links-bad": HURRIED,
 }

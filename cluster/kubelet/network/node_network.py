@@ -67,13 +67,18 @@ class NodeNetwork:
     api_servers: str = ""
 
     @property
+    def number(self) -> int:
+        """No other node of the machine has it."""
+        first = ipaddress.ip_network(ip_families.each(self.pod_cidr)[0])
+        return int(first.network_address) >> 8 & 0xFFFF
+
+    @property
     def routes(self) -> list[Route]:
         pods = ip_families.each(self.pod_cidr)
-        metric = int(ipaddress.ip_network(pods[0]).network_address) >> 8 & 0xFFFF
         services = (*ip_families.each(self.service_cidr), *self.load_balancers)
         answered = filter(None, (*services, self.api_servers))
         return [
-            *(Route(to, kind="local", index=LOOPBACK, metric=metric) for to in answered),
+            *(Route(to, kind="local", index=LOOPBACK, metric=self.number) for to in answered),
             *(Route(to, kind="unreachable", metric=_LAST_METRIC) for to in pods),
         ]
 
@@ -81,6 +86,11 @@ class NodeNetwork:
     def table(self) -> str:
         """The name of its tables of nftables."""
         return "raykube-" + ip_families.each(self.pod_cidr)[0].replace("/", "-")
+
+    @property
+    def faults(self) -> str:
+        """The owner of the chains of iptables that `faults` makes."""
+        return f"{self.table}-faults"
 
 
 def mtu() -> int:
@@ -168,10 +178,16 @@ def forget_tables(data_dir: str) -> None:
     for name, family in product(known.tables, families.each(known.pod_cidr)):
         command.delete_table(name, family)
         command.delete_chains(name, family)
+    forget_faults(known)
     _clean_up(known.cleanup, known.tables)
     if known.balanced:
         virtual_servers.remove(known.balanced)
     held_addresses.release(ip_families.each(known.pod_cidr)[0])
+
+
+def forget_faults(node: NodeNetwork) -> None:
+    for family in families.each(node.pod_cidr):
+        command.delete_chains(node.faults, family)
 
 
 def _clean_up(function: str, tables: Sequence[str]) -> None:

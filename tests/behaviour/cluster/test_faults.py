@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -129,6 +130,26 @@ def test_an_experiment_evicts_pods_as_far_as_their_budgets_allow(cluster, tmp_pa
     eventually(lambda: "unschedulable" not in cluster.get("node", "node-1")["spec"])
     assert [check["name"] for check in result["checks"] if check["answers"] > 10] == ["pods"]
     assert any("disruption budget" in fault["problem"] for fault in result["faults"])
+
+
+CUT_PODS = """
+  duration: 4s
+  load: {pods: 2}
+  faults:
+  - action: Partition
+    target: {pods: {namespace: chaos}, percent: 100}
+    after: 0s
+    for: 6s
+"""
+
+
+@pytest.mark.more
+@pytest.mark.skipif(not shutil.which("iptables"), reason="there is no iptables")
+def test_pods_that_are_cut_off_do_not_answer_until_the_fault_ends(cluster, tmp_path):
+    result = result_of(cluster, tmp_path, CUT_PODS)
+    (fault,), (check,) = result["faults"], result["checks"]
+    assert (result["verdict"], len(fault["targets"])) == ("Passed", 2), result
+    assert check["failures"] > 0
 
 
 @pytest.mark.more

@@ -86,14 +86,14 @@ class Lab:
         with Netlink() as own:
             own.set_up(LOOPBACK)
         for node in NODES:
-            os.makedirs(self._data_dir(node))
+            os.makedirs(self.data_dir(node))
             services = self.of(SERVICES, SERVICES_IPV6)
             cluster = self.of(CLUSTER, f"{PODS_IPV6},{SERVICES_IPV6}")
             pool = [BALANCERS] if IPV6 in self.families else []
             ranges = NodeNetwork(
                 self.ranges(node), services, cluster, tables=[table(node)], load_balancers=pool
             )
-            node_network.set_up(self._data_dir(node), ranges)
+            node_network.set_up(self.data_dir(node), ranges)
         await namespaces.apart(partial(_make_outside, self._places["outside"]))
         with Netlink() as own:
             _join(own, "out0", MACHINE, OUTSIDE)
@@ -112,13 +112,13 @@ class Lab:
     def ranges(self, node: str) -> str:
         return self.of(pod_range(node), pod_range_ipv6(node))
 
-    def _data_dir(self, node: str) -> str:
+    def data_dir(self, node: str) -> str:
         return str(self._folder / node)
 
     def pod(self, node: str, number: int) -> str:
         """A new pod's address. It says its address, and whose request it got, at port 8080."""
         address = f"{pod_range(node)[:-5]}.{number}"
-        networks = PodNetworks(self._data_dir(node), gateways(self.ranges(node)), 1500)
+        networks = PodNetworks(self.data_dir(node), gateways(self.ranges(node)), 1500)
         addresses = self.of(address, ipv6(address)).split(",")
         self.run(networks.attach(address, addresses, {}))
         for each in addresses:
@@ -160,8 +160,8 @@ class Lab:
 
     async def _clear(self) -> None:
         for node in NODES:
-            release_all(self._data_dir(node))
-            node_network.clear(self._data_dir(node))
+            release_all(self.data_dir(node))
+            node_network.clear(self.data_dir(node))
 
 
 class Services:

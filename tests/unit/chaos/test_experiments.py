@@ -33,6 +33,7 @@ PICTURE = {
     "scheduler-0": {"kind": "scheduler", "ready": True, "facts": {"leader": False}},
     "scheduler-1": {"kind": "scheduler", "ready": True, "facts": {"leader": True}},
 }
+PODS = {"pods": {"selector": "app=web"}}
 
 
 def written(**fault: Any) -> dict[str, Any]:
@@ -79,6 +80,12 @@ def test_what_is_not_given_has_a_default() -> None:
         ({"every": "1us"}, "every: it may come 100000 times at most"),
         ({"every": "soon"}, "spec.faults[0].every"),
         ({"to": {"zone": "b"}}, "to belongs to the actions Partition and Network"),
+        ({"target": PODS}, "DeletePod and EvictPod need target.pods"),
+        ({"action": "Partition", "to": PODS}, "both pods, or both components"),
+        ({"action": "Partition", "target": PODS, "to": {"zone": "b"}}, "both pods"),
+        ({"action": "Partition", "target": PODS, "shape": "Ring"}, "shape is for components"),
+        ({"action": "Network", "network": {"delay": "1s", "reorderPercent": 5}}, "use jitter"),
+        ({"action": "Network", "target": PODS, "network": {"reorderPercent": 5}}, "needs a delay"),
     ],
 )
 def test_a_mistake_is_refused_by_its_place(fault: dict[str, Any], told: str) -> None:

@@ -1,0 +1,13 @@
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: pod-links-bad}
+spec:
+  description: Packets of the pods of a Service come late and out of order, and some are lost.
+  load: {pods: 4}
+  faults:
+  - action: Network
+    target: {pods: {namespace: chaos, selector: app=load}, percent: 100}
+    after: 3s
+    every: 20s
+    for: 15s
+    network: {delay: 150ms, jitter: 30ms, lossPercent: 1, reorderPercent: 10}

@@ -1,0 +1,69 @@
+"""Which pods a fault of links hits, and what becomes of their packets."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from actors.seams.randomness import seeded_randomness
+from cluster.chaos.actions import Actions
+from cluster.chaos.experiment import read
+from cluster.kubelet.network.packet_rules import LONGEST_BACKLOG_S, PacketRule, arrival_s
+from cluster.netfilter.packet_queue import Packet
+from cluster.simulation.experiments import refusals
+
+ZONES = {"node-0": "a", "node-1": "a", "node-2": "b"}
+
+
+def pod(name: str, node: int, number: int, **spec: Any) -> dict[str, Any]:
+    status = {"phase": "Running", "podIP": f"10.16.{node + 1}.{number}"}
+    return {"metadata": {"name": name}, "spec": {"nodeName": f"node-{node}", **spec}} | {
+        "status": status
+    }
+
+
+class Cluster:
+    """Its API and its kubelets."""
+
+    def __init__(self) -> None:
+        self.told: dict[str, Any] = {}
+
+    async def list(self, resource: str, *_: str, **__: str) -> dict[str, Any]:
+        if resource == "pods":
+            on_host = pod("on-host", 0, 1, hostNetwork=True)
+            return {"items": [pod("a0", 0, 2), pod("a1", 1, 2), pod("b", 2, 2), on_host]}
+        labels = {name: {"topology.kubernetes.io/zone": zone} for name, zone in ZONES.items()}
+        return {"items": [{"metadata": {"name": n, "labels": each}} for n, each in labels.items()]}
+
+    async def inject(self, name: str, _fault: str, settings: Any, _for_s: float) -> None:
+        self.told[name] = settings
+
+
+def between_zones() -> Any:
+    cut = {"target": {"pods": {}, "zone": "a", "percent": 100}, "to": {"pods": {}, "zone": "b"}}
+    head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
+    spec = {"faults": [{"action": "Partition", **cut}]}
+    return read({**head, "metadata": {"name": "mine"}, "spec": spec})
+
+
+def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_network() -> None:
+    cluster: Any = Cluster()
+    actions = Actions(cluster, cluster, seeded_randomness(1))
+    done = asyncio.run(actions.do(between_zones().faults[0]))
+    assert sorted(done.targets) == ["a0", "a1"]
+    cut = {"cut": True, "peers": ["10.16.3.2"], "one_way": False}
+    assert cluster.told == {
+        "node-0": {**cut, "pods": ["10.16.1.2"]},
+        "node-1": {**cut, "pods": ["10.16.2.2"]},
+    }
+
+
+def test_simulations_refuse_it() -> None:
+    assert [*refusals(between_zones())] == ["spec.faults[0]: links of pods are not simulated"]
+
+
+def test_a_narrow_link_drops_what_would_wait_too_long() -> None:
+    rules = [PacketRule(frozenset({b"pod"}), bytes_per_s=1000 / LONGEST_BACKLOG_S)]
+    packet = Packet(1, 0, b"pod", b"peer", 500)
+    times = [arrival_s(rules, packet, 0.0, seeded_randomness(1)) for _ in range(4)]
+    assert times == [*(share * LONGEST_BACKLOG_S for share in (0.5, 1.0, 1.5)), None]
