@@ -67,7 +67,7 @@ def allowed_s(request: Request) -> float:
     if not text:
         return REQUEST_TIMEOUT_S
     try:
-        asked_s = parse_duration(text).ns / 1e9
+        asked_s = parse_duration(text).seconds
     except EvaluationError:
         why = f'invalid timeout specified in the request URL - time: invalid duration "{text}"'
         raise status.bad_request(why) from None

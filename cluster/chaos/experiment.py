@@ -239,7 +239,7 @@ def _perhaps(text: str | None) -> float | None:
 
 
 def _seconds(text: str) -> float:
-    return parse_duration(text).ns / 1e9
+    return parse_duration(text).seconds
 
 
 def moments(fault: Fault, duration_s: float) -> list[float]:

@@ -30,7 +30,7 @@ def _seconds(given: Any) -> float:
     if isinstance(given, int | float):
         return float(given)
     try:
-        return parse_duration(str(given)).ns / 1e9
+        return parse_duration(str(given)).seconds
     except EvaluationError:
         raise ValueError(f"{given!r} is no duration (90s, 1m30s)") from None
 

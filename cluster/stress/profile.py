@@ -34,5 +34,5 @@ def parse(document: Object) -> Profile:
     """Raises ValueError."""
     definition = resources.files(__package__).joinpath("definition.yaml").read_bytes()
     spec = Documents(definition).read(document)["spec"]
-    p99_s = {what: parse_duration(text).ns / 1e9 for what, text in spec["p99"].items()}
+    p99_s = {what: parse_duration(text).seconds for what, text in spec["p99"].items()}
     return Profile(p99_s, spec["failedRequestsPercent"])

@@ -62,7 +62,7 @@ def _provider(given: Object) -> Provider:
     return Provider(
         name,
         [str(each) for each in given["matchImages"]],
-        parse_duration(str(given["defaultCacheDuration"])).ns / 1e9,
+        parse_duration(str(given["defaultCacheDuration"])).seconds,
         [str(each) for each in given.get("args") or ()],
         {str(each["name"]): str(each["value"]) for each in given.get("env") or ()},
         _wish(given["tokenAttributes"]) if given.get("tokenAttributes") else None,

@@ -126,7 +126,7 @@ class CredentialProviders:
         answer = json.loads(await self._execute(provider, json.dumps(request).encode()))
         auths = auths_of(answer, account.token, provider)
         given = answer.get("cacheDuration")
-        keep_s = provider.keep_s if given is None else parse_duration(str(given)).ns / 1e9
+        keep_s = provider.keep_s if given is None else parse_duration(str(given)).seconds
         place = _places(name).get(answer.get("cacheKeyType"))
         if place is None:
             raise ValueError(f"it gave no valid cacheKeyType: {answer.get('cacheKeyType')!r}")

@@ -41,6 +41,10 @@ class Duration:
 
     ns: int
 
+    @property
+    def seconds(self) -> float:
+        return self.ns / 1e9
+
 
 @dataclass(frozen=True, slots=True)
 class TypeValue:

@@ -106,7 +106,7 @@ def volume_binding(given: Arguments) -> VolumeBinding:
 
 def dynamic_resources(given: Arguments) -> DynamicResources:
     """Durations are texts such as 10s."""
-    found = {name: parse_duration(str(text)).ns / 1e9 for name, text in given.items()
+    found = {name: parse_duration(str(text)).seconds for name, text in given.items()
              if name in ("filterTimeout", "bindingTimeout")}  # fmt: skip
     if found.get("filterTimeout", 0) < 0:
         raise ValueError("filterTimeout: must be zero or positive")
