@@ -11,11 +11,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, cast
 
+from actors.injection import REPLY_S
 from actors.seams.disk import SystemFile
 
 SECTOR_BYTES = 512
-REPLY_S = 0.5
-"""A write is not torn before the process has had this time to answer that it has the fault."""
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,7 @@ from concurrent.futures import Future
 from typing import Any
 
 from actors.errors import ActorError
-from actors.injection import ray_daemons
+from actors.injection import REPLY_S, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
 from actors.seams import Seams
@@ -36,8 +36,6 @@ HEAL = "heal"
 _active: dict[int, tuple[str, Undo]] = {}
 _numbers = itertools.count()
 ANSWER_S = 10.0
-REPLY_S = 0.2
-"""A process is paused only after it has answered."""
 
 
 def inject_from_thread(actor: Any, fault: str, settings: Settings, for_s: float) -> None:

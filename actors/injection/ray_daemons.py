@@ -17,10 +17,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from actors.errors import ActorError
+from actors.injection import REPLY_S
 
 HEAD = "gcs_server"
-REPLY_S = 0.2
-"""Whoever has asked for it gets an answer first."""
 _SOCKETS = ("--raylet_socket_name", "--store_socket_name")
 
 
