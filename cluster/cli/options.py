@@ -94,7 +94,9 @@ class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]
 
 def _in_a_folder(_context: click.Context, _option: click.Parameter, file: str | None) -> str | None:
     """Told before a long run, not after it."""
-    if file and not os.access(folder := os.path.dirname(file) or ".", os.W_OK | os.X_OK):
+    if not file or os.path.exists(file):  # click has checked that one
+        return file
+    if not os.access(folder := os.path.dirname(file) or ".", os.W_OK | os.X_OK):
         raise click.BadParameter(f"{folder} is no folder that you may write to")
     return file
 

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
+
 import pytest
+from click.testing import CliRunner
 
 from cluster.cli import chaos_commands, clusters
 from cluster.cli.errors import CommandError
+from cluster.cli.main import cli
 
 
 def test_stop_interrupts_the_command_that_runs_an_experiment() -> None:
@@ -14,3 +19,11 @@ def test_stop_interrupts_the_command_that_runs_an_experiment() -> None:
         chaos_commands.stop("default")
     with pytest.raises(CommandError, match="no experiment is running"):
         chaos_commands.stop("default")
+
+
+def test_a_report_needs_a_writable_file_or_a_writable_folder(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(os, "access", lambda path, _mode: path != str(tmp_path))
+    words = ["chaos", "compare", "one", "other", "--report", str(tmp_path / "page.html")]
+    assert "no folder that you may write to" in CliRunner().invoke(cli, words).output
+    (tmp_path / "page.html").touch()
+    assert isinstance(CliRunner().invoke(cli, words).exception, CommandError)  # no such runs
