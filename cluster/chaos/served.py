@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from importlib import resources
 
@@ -22,6 +23,8 @@ from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 EXPERIMENTS = Resource(
@@ -121,7 +124,11 @@ async def _set_status(client: Client, obj: Object, status: Object) -> None:
         except (ApiError, ClientError) as error:
             if isinstance(error, ApiError) and error.code in (404, 409, 422):
                 return
+            problem = str(error)
             await asyncio.sleep(LOOK_S)
+    log.error(
+        "%s is %s, but its status cannot say so: %s", meta.name(obj), status["phase"], problem
+    )
 
 
 async def _announce(client: Client, obj: Object, status: Object) -> None:

@@ -14,6 +14,7 @@ from cluster.chaos.runner import Tell
 from raykube.testing import dev_cluster
 
 FILES = resources.files("cluster.chaos")
+PLURAL = "experiments.chaos.raykube.dev"
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +53,15 @@ def test_one_whose_server_died_is_undecided(kube: Any) -> None:
         asyncio.run(served.run_next(kube.kubeconfig, dies))
     asyncio.run(served.run_next(kube.kubeconfig, fails))
     assert kube.get("experiment", name)["status"]["phase"] == "Undecided"
+
+
+def test_a_verdict_that_cannot_be_written_is_logged(kube: Any, monkeypatch, caplog) -> None:
+    name = apply(kube, "dns-silent")
+    monkeypatch.setattr(served, "STATUS_TRIES", 1)
+    with kube.api_fault("Error", code=500, requests={"resources": [f"{PLURAL}/status"]}):
+        asyncio.run(served.run_next(kube.kubeconfig, fails))
+    kube.kubectl("delete", "experiment", name)
+    assert f"{name} is Failed, but its status cannot say so" in caplog.text
 
 
 def test_to_delete_one_ends_its_run_and_a_new_one_of_that_name_is_run(kube: Any) -> None:
