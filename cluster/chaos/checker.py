@@ -91,6 +91,7 @@ class Bounds:
     def __init__(self, calls: Sequence[Call]) -> None:
         told = [call for call in calls if call.outcome == "ok" and call.revision]
         told.sort(key=lambda call: call.returned_s)
+        self._told = told
         self._returned_s = [call.returned_s for call in told]
         self._floors = list(accumulate((call.revision for call in told), max))
         written = [call for call in told if call.verb in WRITES]
@@ -104,6 +105,10 @@ class Bounds:
         position = bisect_left(self._returned_s, time_s)
         return self._floors[position - 1] if position else 0
 
+    def known(self, revision: int) -> str:
+        """By which answer it was known first. With a stale one that is the whole counterexample."""
+        return f"was known by {self._told[bisect_left(self._floors, revision)]}"
+
     def ceiling(self, time_s: float) -> float:
         """What was written by requests that began later was not there yet."""
         position = bisect_right(self._invoked_s, time_s)
@@ -113,7 +118,7 @@ class Bounds:
 def _failures(calls: Sequence[Call]) -> Iterator[str]:
     for call in calls:
         if call.outcome == "failed":
-            yield f"{_named(call)} failed: {call.detail}"
+            yield f"{call} failed: {call.detail}"
 
 
 def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]:
@@ -127,7 +132,7 @@ def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]
         if call is None:
             yield f"revision {write.revision}: nobody wrote {write.value}"
         elif call.outcome in ("refused", "failed"):
-            yield f"revision {write.revision} is of {_named(call)}, which was {call.outcome}"
+            yield f"revision {write.revision} is of {call}, which was {call.outcome}"
         if write.value in seen:
             yield f"revision {write.revision}: {write.value} was written twice"
         seen.add(write.value)
@@ -136,19 +141,20 @@ def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]
 def _answered(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
     low, high = bounds.floor(call.invoked_s), bounds.ceiling(call.returned_s)
     if call.verb in ("list", "revision"):
-        yield from _of_its_time(call, low, high)
+        yield from _of_its_time(call, low, high, bounds)
         yield from _listed(call, truth) if call.verb == "list" else ()
     elif call.verb == "delete":
         if not any(w.value is None for w in truth.changes(call.name, low, high)):
-            yield f"{_named(call)}: nothing was deleted between {low} and {high}"
+            yield f"{call}: nothing was deleted between {low} and {high}"
     elif call.verb == "get":
         later = truth.changes(call.name, call.revision, low)
         if later:
-            yield f"{_named(call)} is stale: {call.revision}, though {later[0]} was known"
+            known = bounds.known(later[0].revision)
+            yield f"{call} is stale: {call.revision}, though {later[0]} {known}"
         yield from _is_there(call, truth)
     else:
         if call.revision <= low:
-            yield f"{_named(call)} is revision {call.revision}, but {low} had been told before"
+            yield f"{call} is revision {call.revision}, but {low} {bounds.known(low)}"
         yield from _is_there(call, truth)
         yield from _in_place(call, truth)
 
@@ -156,42 +162,43 @@ def _answered(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
 def _is_there(call: Call, truth: Truth) -> Iterator[str]:
     write = truth.at(call.name, call.revision)
     if write is None or write.revision != call.revision or write.value != call.value:
-        yield f"{_named(call)} told {call.value} at {call.revision}, the store has {write}"
+        yield f"{call} told {call.value} at {call.revision}, the store has {write or 'nothing'}"
 
 
 def _in_place(call: Call, truth: Truth) -> Iterator[str]:
     """A write is made on what it was meant for."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
+    made_on = f"was made on {before or 'nothing'}"
     if existed == (call.verb == "create"):
-        yield f"{_named(call)} at {call.revision} was made on {before}"
+        yield f"{call} at {call.revision} {made_on}"
     if call.basis and (before is None or before.revision != call.basis):
-        yield f"{_named(call)} insists on {call.basis}, but was made on {before}: a lost update"
+        yield f"{call} insists on {call.basis}, but {made_on}: a lost update"
 
 
-def _of_its_time(call: Call, low: int, high: float) -> Iterator[str]:
+def _of_its_time(call: Call, low: int, high: float, bounds: Bounds) -> Iterator[str]:
     if call.revision < low:
-        yield f"{_named(call)} is stale: {call.revision}, though {low} was known"
+        yield f"{call} is stale: {call.revision}, though {low} {bounds.known(low)}"
     if call.revision > high:
-        yield f"{_named(call)} is of {call.revision}, which was not there before {high}"
+        yield f"{call} is of {call.revision}, which was not there before {high}"
 
 
 def _listed(call: Call, truth: Truth) -> Iterator[str]:
     state = truth.state(call.revision)
     if call.found != state:
         wrong = sorted(set(call.found.items()) ^ set(state.items()))
-        yield f"{_named(call)} at {call.revision} is no state of the store: {wrong[:4]}"
+        yield f"{call} at {call.revision} is no state of the store: {wrong[:4]}"
 
 
 def _refused(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
     low, high = bounds.floor(call.invoked_s), bounds.ceiling(call.returned_s)
     states = truth.within(call.name, low, high)
     if call.detail == "NotFound" and all(states):
-        yield f"{_named(call)} found nothing, but it was there from {low} to {high}"
+        yield f"{call} found nothing, but it was there from {low} to {high}"
     if call.detail == "AlreadyExists" and not any(states):
-        yield f"{_named(call)} found something, but it was not there from {low} to {high}"
+        yield f"{call} found something, but it was not there from {low} to {high}"
     if call.detail == "Conflict" and not truth.changes(call.name, call.basis, high):
-        yield f"{_named(call)} met a conflict, but nothing has changed since {call.basis}"
+        yield f"{call} met a conflict, but nothing has changed since {call.basis}"
 
 
 def _followed(watched: Watched, truth: Truth) -> Iterator[str]:
@@ -209,8 +216,3 @@ def _followed(watched: Watched, truth: Truth) -> Iterator[str]:
         yield f"{len(missed)} events missed, first {missed[0]}"
     if invented:
         yield f"{len(invented)} events that never were, first {invented[0]}"
-
-
-def _named(call: Call) -> str:
-    where = f" at {call.server}" if call.server else ""
-    return f"{call.verb} {call.name}{where} ({call.invoked_s:.3f} to {call.returned_s:.3f} s)"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
 Outcome = Literal["open", "ok", "refused", "unknown", "failed"]
@@ -16,6 +16,9 @@ class Write(NamedTuple):
     name: str
     value: str | None
 
+    def __str__(self) -> str:
+        return f"{self.value or 'the deletion'} of {self.name} at revision {self.revision}"
+
 
 class Seen(NamedTuple):
     """One event of a watch."""
@@ -24,6 +27,9 @@ class Seen(NamedTuple):
     name: str
     revision: int
     value: str
+
+    def __str__(self) -> str:
+        return f"{self.type} {self.name} at revision {self.revision} ({self.value})"
 
 
 @dataclass
@@ -47,6 +53,15 @@ class Call:
     """Of the object that was written or read, or of the list."""
     found: dict[str, int] = field(default_factory=dict)
     """What a list holds: revisions by name."""
+
+    def __str__(self) -> str:
+        where = f" at {self.server}" if self.server else ""
+        return f"{self.verb} {self.name}{where} ({self.invoked_s:.3f} to {self.returned_s:.3f} s)"
+
+    def since(self, begun_s: float) -> Call:
+        """With its times counted from then."""
+        invoked_s, returned_s = self.invoked_s - begun_s, self.returned_s - begun_s
+        return replace(self, invoked_s=invoked_s, returned_s=returned_s)
 
 
 @dataclass

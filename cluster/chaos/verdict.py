@@ -62,7 +62,8 @@ class Observed:
 
 def judge(experiment: Experiment, seen: Observed) -> Row:
     """The result: a verdict, its reasons, figures, and what a report draws."""
-    wrong = wrong_answers(seen.calls, seen.writes, seen.watched) if seen.writes is not None else []
+    calls = [call.since(seen.begun_s) for call in seen.calls]  # as the times of faults are told
+    wrong = wrong_answers(calls, seen.writes, seen.watched) if seen.writes is not None else []
     figures = _figures(seen)
     broken = [*_broken(experiment, seen, figures), *wrong[:SHOWN], *(seen.workloads or ())[:SHOWN]]
     return {
@@ -84,7 +85,8 @@ def decide(broken: list[str], undecided: list[str]) -> Row:
 
 def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[str]:
     if figures["lostWrites"]:
-        yield f"{figures['lostWrites']} acknowledged writes are lost"
+        first = _lost(seen)[0].since(seen.begun_s)
+        yield f"{figures['lostWrites']} acknowledged writes are lost, first {first}"
     if seen.stopped:
         yield seen.stopped
     for row, what in _objectives(experiment, figures):
@@ -150,8 +152,6 @@ def _figures(seen: Observed) -> Row:
     calls = [call for call in seen.calls if not call.server]
     acknowledged = [c for c in calls if c.outcome == "ok" and c.verb in WRITES]
     took_ms = sorted(1000 * (c.returned_s - c.invoked_s) for c in calls if c.outcome == "ok")
-    written = {write.revision for write in seen.writes or ()}
-    lost = [c for c in acknowledged if c.verb != "delete" and c.revision not in written]
     return {
         "seconds": round(seen.ended_s - seen.begun_s, 1),
         "requests": len(calls),
@@ -159,7 +159,7 @@ def _figures(seen: Observed) -> Row:
         "acknowledgedWrites": len(acknowledged),
         "writesPerSecond": round(len(acknowledged) / max(seen.ended_s - seen.begun_s, 0.1), 1),
         "unknownWrites": sum(call.outcome == "unknown" for call in calls),
-        "lostWrites": len(lost) if seen.writes is not None else None,
+        "lostWrites": len(_lost(seen)) if seen.writes is not None else None,
         "watchEvents": sum(len(watched.seen) for watched in seen.watched),
         "longestOutageSeconds": round(_longest_outage_s(calls, seen), 2),
         "longestWriteOutageSeconds": round(_longest_outage_s(acknowledged, seen), 2),
@@ -170,6 +170,13 @@ def _figures(seen: Observed) -> Row:
         if seen.whole_after_s is None
         else round(seen.whole_after_s, 1),
     }
+
+
+def _lost(seen: Observed) -> list[Call]:
+    """A store that has lost a write gives its revision to another one."""
+    written = {*(seen.writes or ())}
+    acknowledged = (c for c in seen.calls if c.outcome == "ok" and c.verb in WRITES - {"delete"})
+    return [c for c in acknowledged if Write(c.revision, c.name, c.value) not in written]
 
 
 def _longest_outage_s(calls: Sequence[Call], seen: Observed) -> float:

@@ -125,7 +125,7 @@ def _again(experiment: str, duration: str | None, writes: float | None, seed: in
 
 def _told(result: Row) -> str:
     figures = result["figures"]
-    lost = figures["lostWrites"]
+    lost, whole_s = figures["lostWrites"], figures["wholeAgainAfterSeconds"]
     rows = [
         ("verdict", result["verdict"]),
         *(("", reason) for reason in result["reasons"]),
@@ -136,7 +136,7 @@ def _told(result: Row) -> str:
         ("wrong answers", result["wrongAnswers"]),
         ("longest outage", f"{figures['longestOutageSeconds']} s"),
         ("latency p50, p99", f"{figures['p50Milliseconds']} ms, {figures['p99Milliseconds']} ms"),
-        ("whole again after", f"{figures['wholeAgainAfterSeconds']} s"),
+        ("whole again after", "not known" if whole_s is None else f"{whole_s} s"),
     ]
     return lines([tuple(map(str, row)) for row in rows])
 

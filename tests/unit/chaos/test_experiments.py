@@ -199,10 +199,26 @@ def test_an_experiment_passes_if_every_answer_was_right(experiment: Experiment) 
     assert (result["verdict"], result["reasons"]) == (verdict.PASSED, [])
 
 
-def test_a_lost_write_fails_the_experiment(experiment: Experiment) -> None:
-    result = judge(experiment, observed(writes=[]))
+@pytest.mark.parametrize("writes", [[], [Write(7, "object-0", "value-2")]], ids=["none", "another"])
+def test_a_lost_write_fails_the_experiment(experiment: Experiment, writes: list[Write]) -> None:
+    result = judge(experiment, observed(writes=writes))
     assert result["verdict"] == verdict.FAILED
-    assert "1 acknowledged writes are lost" in result["reasons"]
+    told = "1 acknowledged writes are lost, first create object-0 (1.000 to 1.100 s)"
+    assert told in result["reasons"]
+
+
+def test_a_stale_read_is_told_with_the_write_before_it_in_the_times_of_the_run(
+    experiment: Experiment,
+) -> None:
+    update = Call("update", "object-0", 2.0, "value-2", returned_s=2.1, outcome="ok", revision=8)
+    stale = Call("get", "object-0", 3.0, "value-1", returned_s=3.1, outcome="ok", revision=7)
+    writes = [Write(7, "object-0", "value-1"), Write(8, "object-0", "value-2")]
+    seen = observed(calls=[wrote(7, "value-1"), update, stale], writes=writes)
+    seen.begun_s = 0.5
+    assert judge(experiment, seen)["reasons"] == [
+        "get object-0 (2.500 to 2.600 s) is stale: 7, though value-2 of object-0 at revision 8 "
+        "was known by update object-0 (1.500 to 1.600 s)"
+    ]
 
 
 @pytest.mark.parametrize(
