@@ -26,6 +26,7 @@ from raftstore.mvcc import requests
 from raftstore.mvcc.hashing import hashing
 from raftstore.mvcc.requests import grows
 from raftstore.mvcc.state_machine import NO_CLIENT, Request
+from raftstore.raft.core import Raft
 from raftstore.raft.folder import BootstrapConfig
 from raftstore.raft.interface import Timing
 from raftstore.raft.membership import Peer
@@ -41,6 +42,10 @@ from raftstore.wire import Kind
 
 _logger = logging.getLogger(__name__)
 
+UNDER_WAY = 100
+"""A follower that has caught up stays ready while it lags by so many entries: with every write it
+hears of a commit before it applies it."""
+
 
 class Member:
     """Replicates, serves clients, expires leases."""
@@ -52,6 +57,7 @@ class Member:
         self._listener: Listener | None = None
         self._address: str | None = None
         self._failure: BaseException | None = None
+        self._ready = False
         self._progress_timer: TimerHandle | None = None
         self._compact_timer: TimerHandle | None = None
 
@@ -152,14 +158,20 @@ class Member:
             return Health(False, f"stopped: {self._failure}", failed=True)
         if self._node is None or self._address is None:
             return Health(False, "starting")
-        status, raft = self._status(), self._node.raft
+        status = self._status()
         facts = status._asdict()
+        self._ready = bool(status.leader) and self._has_caught_up(self._node.raft)
         if not status.leader:
             return Health(False, "no leader is known", facts)
-        caught_up = raft.has_committed_in_term or (
-            not raft.is_leader and raft.applied_index >= raft.known_commit_index > 0
+        return Health(self._ready, f"leader is {status.leader}" if self._ready else "behind", facts)
+
+    def _has_caught_up(self, raft: Raft) -> bool:
+        if raft.is_leader:
+            return raft.has_committed_in_term
+        allowed = UNDER_WAY if self._ready else 0
+        return (
+            raft.known_commit_index > 0 and raft.known_commit_index - raft.applied_index <= allowed
         )
-        return Health(caught_up, f"leader is {status.leader}" if caught_up else "behind", facts)
 
     # ---- requests of clients
 

@@ -20,6 +20,7 @@ from patience import Limit, seconds, within
 
 from actors.seams import Seams, system_seams
 from actors.seams.disk import File, SystemDisk
+from actors.tasks import alongside
 from raftstore.client import StoreClient
 from raftstore.errors import (
     Compacted,
@@ -208,6 +209,23 @@ def test_health_is_ready_when_a_leader_is_known_and_all_is_applied(tmp_path: pat
         [last] = store.members.values()
         while (await last.health()).ready:
             await asyncio.sleep(0.05)
+
+    run(tmp_path, 3, scenario)
+
+
+def test_followers_stay_ready_while_writes_are_under_way(tmp_path: pathlib.Path) -> None:
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        await client.put(b"k", b"v")
+        for name in store.names:
+            await store.ready(name)
+        first, seen = await store.members["m0"].health(), []
+        for _ in range(20):
+            async with alongside(client.put(b"k", b"v")) as (writing,):
+                while not writing.done():
+                    seen += [await member.health() for member in store.members.values()]
+                    await asyncio.sleep(0)
+        in_its_term = (each for each in seen if each.facts["term"] == first.facts["term"])
+        assert "behind" not in {each.detail for each in in_its_term}
 
     run(tmp_path, 3, scenario)
 
