@@ -84,7 +84,7 @@ spec:
                     type: string
                     format: duration
                   recovery:
-                    description: How long after the last fault the cluster may take to be whole.
+                    description: How long after the last fault the cluster may take to be whole. Workloads have this long to settle once faults and load have ended.
                     type: string
                     format: duration
                     default: 2m

@@ -20,6 +20,7 @@ from cluster.chaos.experiment import Experiment, Fault, moments
 from cluster.chaos.load import NAMESPACE, Load
 from cluster.chaos.members import Members
 from cluster.chaos.pods import Pods
+from cluster.chaos.recovery import Recovery
 from cluster.chaos.truth import Truth
 from cluster.chaos.verdict import Observed, Row
 from cluster.chaos.workloads import WorkloadChecks
@@ -31,8 +32,6 @@ from raftstore.errors import StoreError
 
 CALL_TIMEOUT_S = 5.0
 LOOK_S = 0.25
-TOLD_S = 2.0
-"""Within this time the supervisor has published what a fault did."""
 SETTLE_S = 30.0
 NOT_RUN = (ApiError, ClientError, StoreError)
 """What `Runner.run` raises if the cluster does not work before the first fault."""
@@ -57,8 +56,7 @@ class Runner:
         self._asked = [Asked(check) for check in experiment.checks]
         choice = seeded_randomness(f"{seed}/pods")
         self._pods = Pods(self._admin, NAMESPACE, experiment.load.pods, choice)
-        self._last_end_s = 0.0
-        self._whole_since_s: float | None = None
+        self._recovery, self._deadline_s = Recovery(), 0.0
         self._clients: list[Client] = []
         self._planned: list[asyncio.Task[None]] = []
 
@@ -133,7 +131,8 @@ class Runner:
         return Client(config, self._seams, "raykube-chaos", timeout_s=CALL_TIMEOUT_S)
 
     def _begin(self) -> None:
-        self._seen.begun_s = self._last_end_s = time.monotonic()
+        self._seen.begun_s = time.monotonic()
+        self._recovery.faults_end(self._seen.begun_s)
         for _ in range(self._experiment.load.clients):
             self._tasks.run("load", self._load.work())
         for _ in range(self._experiment.load.watchers):
@@ -178,7 +177,7 @@ class Runner:
         await asyncio.sleep(moment_s - self._now())
         done = await self._actions.do(fault)
         at_s = self._now()
-        self._last_end_s = max(self._last_end_s, time.monotonic() + fault.for_s)
+        self._recovery.faults_end(max(self._recovery.faults_end_s, time.monotonic() + fault.for_s))
         self._seen.faults.append({
             "action": fault.action, "targets": done.targets, "problem": done.problem,
             "atSeconds": round(at_s, 2), "forSeconds": fault.for_s,
@@ -190,7 +189,7 @@ class Runner:
         for planned in self._planned:
             planned.cancel()
         await self._actions.heal()
-        self._last_end_s = time.monotonic()
+        self._recovery.faults_end(time.monotonic())
 
     def _is_to_stop(self) -> bool:
         limit_s = self._experiment.stop_after_outage_s
@@ -207,8 +206,7 @@ class Runner:
         pids: dict[str, int] = {}
         while True:
             picture = self._components.picture()
-            whole = targets.is_whole(picture)
-            self._whole_since_s = (self._whole_since_s or time.monotonic()) if whole else None
+            self._recovery.note(time.monotonic(), whole=targets.is_whole(picture))
             self._seen.restarted += targets.restarted(picture, pids)
             for kind in targets.LED:
                 name = targets.leader(picture, kind)
@@ -221,10 +219,12 @@ class Runner:
     # ---- the end
 
     async def _end(self, truth: Truth, workloads: WorkloadChecks, members: Members) -> None:
-        self._pods.rest()
+        self._pods.rest()  # until now it has given the cluster work, however early faults ended
+        quiet_s = max(self._recovery.faults_end_s, time.monotonic())
+        self._deadline_s = quiet_s + self._experiment.recovery_s
         await self._recover()
         await self._converge(workloads)
-        await self._pods.recover(self._last_end_s + self._experiment.recovery_s)
+        await self._pods.recover(self._deadline_s)
         with contextlib.suppress(TimeoutError, StoreError):
             async with asyncio.timeout(SETTLE_S):
                 await self._settle()
@@ -250,16 +250,13 @@ class Runner:
             await asyncio.sleep(LOOK_S)
 
     def _is_recovering(self) -> bool:
-        return time.monotonic() < self._last_end_s + self._experiment.recovery_s
+        return time.monotonic() < self._deadline_s
 
     async def _recover(self) -> None:
         """Wait until everything is ready and led, or the time for it is up."""
-        while self._is_recovering():
-            over = time.monotonic() >= self._last_end_s + TOLD_S
-            if over and self._whole_since_s is not None:
-                self._seen.whole_after_s = max(0.0, self._whole_since_s - self._last_end_s)
-                return
+        while self._recovery.took_s is None and self._is_recovering():  # noqa: ASYNC110 - it polls
             await asyncio.sleep(LOOK_S)
+        self._seen.whole_after_s = self._recovery.took_s
 
     async def _settle(self) -> None:
         """Until every watcher has seen all that was acknowledged by now."""

@@ -92,7 +92,8 @@ def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[st
     for row, what in _objectives(experiment, figures):
         if not row["met"]:
             yield f"{what} {row['measured']} s; {row['limit']:g} s are allowed"
-    if seen.whole_after_s is None and not seen.stopped:
+    is_late = seen.whole_after_s is None or seen.whole_after_s > experiment.recovery_s
+    if is_late and not seen.stopped:
         yield f"the cluster was not whole within {experiment.recovery_s:g} s after the last fault"
     for check in seen.checks:
         if check["broken"]:

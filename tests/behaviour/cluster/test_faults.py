@@ -79,6 +79,20 @@ def result_of(cluster, folder, spec):
     return json.loads(cluster.raykube("chaos", "run", str(file), "-o", "json").stdout)
 
 
+EARLY = """
+  duration: 25s
+  objectives: {recovery: 20s}
+  faults:
+  - {action: Clock, clock: {ahead: 1s}, target: {kind: store}, after: 0s, for: 1s}
+"""
+
+
+@pytest.mark.more
+def test_an_experiment_may_go_on_for_longer_than_recovery_may_take(cluster, tmp_path):
+    result = result_of(cluster, tmp_path, EARLY)
+    assert result["verdict"] == "Passed", result
+
+
 RAYLET = """
   duration: 4s
   faults:

@@ -238,8 +238,11 @@ def test_what_is_not_known_is_undecided_and_not_passed(
     assert judge(experiment, observed(**unknown))["verdict"] == verdict.UNDECIDED
 
 
-def test_a_cluster_that_does_not_recover_fails_the_experiment(experiment: Experiment) -> None:
-    assert judge(experiment, observed(whole_after_s=None))["verdict"] == verdict.FAILED
+@pytest.mark.parametrize("took_s", [None, 121.0])
+def test_a_cluster_that_does_not_recover_fails_the_experiment(
+    experiment: Experiment, took_s: float | None
+) -> None:
+    assert judge(experiment, observed(whole_after_s=took_s))["verdict"] == verdict.FAILED
 
 
 def test_an_outage_longer_than_allowed_fails_the_experiment() -> None:

@@ -1,0 +1,30 @@
+"""How soon a cluster was whole after the last fault."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.chaos.recovery import Recovery
+
+
+def after(seconds: str) -> Recovery:
+    """A fault ends at second 1. A sign for each second: `+` is whole."""
+    recovery = Recovery(1.0)
+    for second, sign in enumerate(seconds):
+        recovery.note(second, whole=sign == "+")
+    return recovery
+
+
+@pytest.mark.parametrize(
+    ("seconds", "took_s"),
+    [("++++", 0), ("+---++", 3), ("++---+", 4), ("+---++-+", 3), ("+++", None), ("++++-", None)],
+    ids=["never broken", "broken", "told late", "a later hiccup", "too early to say", "broken now"],
+)
+def test_it_has_recovered_when_it_is_first_whole(seconds: str, took_s: float | None) -> None:
+    assert after(seconds).took_s == took_s
+
+
+def test_it_has_to_recover_from_each_new_fault() -> None:
+    recovery = after("++++")
+    recovery.faults_end(4.0)
+    assert recovery.took_s is None
