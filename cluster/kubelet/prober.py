@@ -103,8 +103,9 @@ class ContainerProber:
 
     async def _check(self, kind: str, settings: probes.Settings) -> bool:
         problem = warning = ""
+        margin_s = _MARGIN_S if self._probes[kind].keys() & {"exec", "grpc"} else 0.0
         try:
-            async with asyncio.timeout(settings.timeout_s + _EXEC_MARGIN_S):
+            async with asyncio.timeout(settings.timeout_s + margin_s):
                 warning = await self._handlers.run(
                     self._probes[kind],
                     self._container,
@@ -125,4 +126,5 @@ class ContainerProber:
         return not problem
 
 
-_EXEC_MARGIN_S = 0.2
+_MARGIN_S = 0.2
+"""For handlers that keep to the timeout themselves, and say more about it."""
