@@ -57,7 +57,7 @@ spec:
                     maximum: 100000
                   watchers: {type: integer, minimum: 0, maximum: 1000, default: 2}
                   pods:
-                    description: So many pods of a Deployment there. Every 2 s one of them is replaced, and all are asked through their Service, which they look up by name.
+                    description: So many pods of a Deployment there. Every 2 s one that is ready is replaced, and all are asked through their Service, which they look up by name.
                     type: integer
                     minimum: 0
                     maximum: 1000

@@ -126,11 +126,12 @@ class Pods:
                 await self._delete_one()
 
     async def _delete_one(self) -> None:
+        """One that is ready: a pod that is stuck has to stay, or it would hide what went wrong."""
         found = await self._client.list("pods", self._namespace, label_selector=f"app={NAME}")
         alive = [p for p in found["items"] if not p["metadata"].get("deletionTimestamp")]
-        if len(alive) >= self._count:
-            name = self._randomness.choice(sorted(map(meta.name, alive)))
-            await self._client.delete("pods", name, self._namespace)
+        ready = sorted(meta.name(pod) for pod in alive if meta.condition_is(pod, "Ready"))
+        if ready and len(alive) >= self._count:
+            await self._client.delete("pods", self._randomness.choice(ready), self._namespace)
 
     async def stop(self) -> None:
         """Remove everything."""
