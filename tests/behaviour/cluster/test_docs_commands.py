@@ -30,7 +30,7 @@ PRINTS = {
     "kubectl -n kube-system delete service -l raykube.dev/in-front-of": "",
     "raykube unit": r"(?s)\[Service\].*\[Install\]",
     "raykube unit > raykube-default.service": "",
-    "raykube chaos list": r"EXPERIMENT.*\n(.+\n){48}$",
+    "raykube chaos list": r"EXPERIMENT.*\n(.+\n){50}$",
     "raykube store move-leader store-1": "store-1 leads",
     "raykube kill node-1 --hold 5m": "node-1 killed",
     "raykube kill node-1 --release": "node-1 is started",
