@@ -1,8 +1,9 @@
-"""Unpacking the layers of an image into one folder, whatever their authors had in mind.
+"""Unpack the layers of an untrusted image into one directory.
 
-Every name is resolved inside the folder, link by link, as if the folder were the root: `..` and
-absolute links of an archive stay inside. Devices are left out, since containers have a /dev of
-their own. Sizes and counts are bounded. Nobody else may write in the folder meanwhile.
+Every path of a layer is resolved by file descriptor, one component at a time, as if the directory
+were `/`: the kernel never follows a symbolic link or `..` for us. Attributes are set through the
+descriptor of an entry when the entry is created, because a later entry may replace any part of its
+path. Device nodes are skipped, since containers have their own /dev. Sizes and counts are bounded.
 Whiteouts and order: OCI image specification, "Image Layer Filesystem Changeset".
 """
 
@@ -19,7 +20,7 @@ import shutil
 import stat
 import tarfile
 import zlib
-from collections.abc import Callable, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO, cast
 
@@ -34,6 +35,9 @@ _COPY_BYTES = 1 << 20
 _DISK_LEFT_BYTES = 512 << 20
 _LINKS_MAX = 255
 _DEPTH_MAX = 256
+_PATH_BYTES_MAX = 4095
+_NO_FOLLOW = os.O_NOFOLLOW | os.O_CLOEXEC
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | _NO_FOLLOW
 _XATTR = "SCHILY.xattr."
 _XATTRS_KEPT = ("security.capability", "user.")
 
@@ -130,8 +134,11 @@ def unpack(
         # The archive's own headers and paddings come on top of what files hold.
         most = (bounds.size_bytes - so_far.size_bytes) + (bounds.entries + 1) * 2048
         stream = _Hashing(decompressed(layer), most)
-        with tarfile.open(fileobj=stream, mode="r|", tarinfo=_Member, errorlevel=2) as tar:
-            _Layer(tar, root, bounds, so_far).run()
+        with (
+            _opened(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) as descriptor,
+            tarfile.open(fileobj=stream, mode="r|", tarinfo=_Member, errorlevel=2) as tar,
+        ):
+            _Layer(tar, descriptor, bounds, so_far).run()
         found = stream.digest()
     except _MALFORMED as error:
         raise BadImage(f"a layer is malformed: {error}") from None
@@ -139,12 +146,39 @@ def unpack(
         raise BadImage(f"a layer is not what the config says: {found} instead of {diff_id}")
 
 
+@dataclass(frozen=True)
+class _Entry:
+    """A name in an open directory. `path` starts at the root and contains no symbolic links."""
+
+    parent: int
+    path: tuple[str, ...]
+
+    @property
+    def name(self) -> str:
+        return self.path[-1]
+
+    def is_directory(self) -> bool:
+        try:
+            return stat.S_ISDIR(os.lstat(self.name, dir_fd=self.parent).st_mode)
+        except FileNotFoundError:
+            return False
+
+    def open(self, flags: int) -> contextlib.AbstractContextManager[int]:
+        return _opened(self.name, flags | _NO_FOLLOW, self.parent)
+
+    def remove(self) -> None:
+        if self.is_directory():
+            shutil.rmtree(self.name, dir_fd=self.parent)
+        else:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(self.name, dir_fd=self.parent)
+
+
 class _Layer:
-    def __init__(self, tar: tarfile.TarFile, root: str, bounds: Bounds, so_far: Unpacked) -> None:
+    def __init__(self, tar: tarfile.TarFile, root: int, bounds: Bounds, so_far: Unpacked) -> None:
         self._tar, self._root, self._bounds, self._so_far = tar, root, bounds, so_far
-        self._own: set[str] = set()
-        """Paths that this layer wrote, and the folders above them: whiteouts leave them be."""
-        self._folders: list[tuple[str, tarfile.TarInfo]] = []
+        self._own: set[tuple[str, ...]] = set()
+        """Paths that this layer wrote, and their parents. Whiteouts do not remove these paths."""
         self._is_root = os.geteuid() == 0
 
     def run(self) -> None:
@@ -153,23 +187,20 @@ class _Layer:
             self._so_far.entries += 1
             if self._so_far.entries > self._bounds.entries:
                 raise BadImage(f"more than {self._bounds.entries} files")
-            self._entry(member)
-        for path, member in reversed(self._folders):
-            if os.path.isdir(path) and not os.path.islink(path):
-                self._attributes(path, member)
+            self._apply(member)
 
-    def _entry(self, member: tarfile.TarInfo) -> None:
+    def _apply(self, member: tarfile.TarInfo) -> None:
         parts = _parts(member.name)
         if not parts:
-            if member.isdir():  # the root itself
-                self._folders.append((self._root, member))
+            if member.isdir():
+                self._set_attributes(self._root, member)
             return
         try:
-            parent = self._parent(parts[:-1])
-            if parts[-1].startswith(_WHITEOUT):
-                self._whiteout(parent, parts[-1])
-            else:
-                self._write(member, os.path.join(parent, parts[-1]))
+            with _located(self._root, parts, create=True) as entry, _times_kept(entry.parent):
+                if entry.name.startswith(_WHITEOUT):
+                    self._whiteout(entry)
+                else:
+                    self._write(member, entry)
         except (*_IMPOSSIBLE, ValueError) as error:
             raise BadImage(f"{member.name!r} cannot be unpacked: {error}") from None
         except OSError as error:
@@ -177,131 +208,128 @@ class _Layer:
                 raise BadImage(f"{member.name!r} cannot be unpacked: {error}") from None
             raise
 
-    def _parent(self, parts: list[str]) -> str:
-        """The folder, made where it is missing; links on the way are followed inside the root."""
-        folder, links = resolve(self._root, parts)
-        if links > _LINKS_MAX:
-            raise BadImage(f"too many links on the way to {'/'.join(parts)!r}")
-        made = ""
-        for part in os.path.relpath(folder, self._root).split("/"):
-            made = os.path.join(made, part)
-            path = os.path.join(self._root, made)
-            if not os.path.isdir(path):
-                if os.path.lexists(path):
-                    os.unlink(path)  # a file of a lower layer where this one has a folder
-                os.mkdir(path, 0o755)
-        return folder
-
-    def _whiteout(self, parent: str, name: str) -> None:
-        if name == _OPAQUE:
-            for each in os.listdir(parent):
-                self._hide(os.path.join(parent, each))
+    def _whiteout(self, marker: _Entry) -> None:
+        if marker.name == _OPAQUE:
+            self._hide_children(marker.parent, marker.path[:-1])
             return
-        target = name.removeprefix(_WHITEOUT)
-        if target in ("", ".", "..") or "/" in target:
-            raise BadImage(f"invalid whiteout {name!r}")
-        if target.startswith(_WHITEOUT):
-            return  # aufs' own bookkeeping
-        self._hide(os.path.join(parent, target))
+        target = marker.name.removeprefix(_WHITEOUT)
+        if target in ("", ".", ".."):
+            raise BadImage(f"invalid whiteout {marker.name!r}")
+        if not target.startswith(_WHITEOUT):  # Names with a double prefix are aufs metadata.
+            self._hide(_Entry(marker.parent, (*marker.path[:-1], target)))
 
-    def _hide(self, path: str) -> None:
-        """Remove what lower layers have there, but nothing that this layer wrote."""
-        if path not in self._own:
-            _remove(path)
-        elif os.path.isdir(path) and not os.path.islink(path):
-            for each in os.listdir(path):
-                self._hide(os.path.join(path, each))
+    def _hide(self, entry: _Entry) -> None:
+        """Remove the content of lower layers at `entry`, but nothing that this layer wrote."""
+        if entry.path not in self._own:
+            entry.remove()
+        elif entry.is_directory():
+            with entry.open(_DIRECTORY) as directory, _times_kept(directory):
+                self._hide_children(directory, entry.path)
 
-    def _write(self, member: tarfile.TarInfo, path: str) -> None:
-        kind = self._kind(member)
-        if kind is None:
+    def _hide_children(self, directory: int, path: tuple[str, ...]) -> None:
+        for name in os.listdir(directory):
+            self._hide(_Entry(directory, (*path, name)))
+
+    def _write(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        if member.isdir():
+            create = self._directory
+        elif member.isreg():
+            create = self._file
+        elif member.issym():
+            create = self._symbolic_link
+        elif member.islnk():
+            create = self._hard_link
+        elif member.isfifo():
+            create = self._fifo
+        else:
             self._so_far.skipped += 1
             return
-        self._clear(path, keep_folder=member.isdir())
-        kind(member, path)
-        self._keep(path)
-        if member.isdir():
-            self._folders.append((path, member))
-        elif not member.islnk():
-            self._attributes(path, member)
-
-    def _keep(self, path: str) -> None:
-        while path not in self._own and path != self._root:
+        if not (member.isdir() and entry.is_directory()):
+            entry.remove()
+        create(member, entry)
+        path = entry.path
+        while path and path not in self._own:
             self._own.add(path)
-            path = os.path.dirname(path)
+            path = path[:-1]
 
-    def _kind(self, member: tarfile.TarInfo) -> Callable[[tarfile.TarInfo, str], None] | None:
-        if member.isdir():
-            return lambda _member, path: os.makedirs(path, 0o755, exist_ok=True)
-        if member.isreg():
-            return self._file
-        if member.issym():
-            return self._symbolic_link
-        if member.islnk():
-            return self._hard_link
-        if member.type == tarfile.FIFOTYPE:
-            return lambda _member, path: os.mkfifo(path, 0o600)
-        return None
+    def _directory(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        with contextlib.suppress(FileExistsError):
+            os.mkdir(entry.name, 0o700, dir_fd=entry.parent)
+        with entry.open(_DIRECTORY) as directory:
+            self._set_attributes(directory, member)
 
-    def _clear(self, path: str, *, keep_folder: bool) -> None:
-        """Remove what is there, unless both are folders."""
-        with contextlib.suppress(FileNotFoundError):
-            if keep_folder and stat.S_ISDIR(os.lstat(path).st_mode):
-                return
-            _remove(path)
-
-    def _file(self, member: tarfile.TarInfo, path: str) -> None:
+    def _file(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         self._count(member.size)
         disk = os.statvfs(self._root)
         if member.size > disk.f_bavail * disk.f_frsize - _DISK_LEFT_BYTES:
             raise OSError(errno.ENOSPC, "the disk is too full for the image")
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
         source = self._tar.extractfile(member)
         assert source is not None
-        with open(os.open(path, flags, 0o600), "wb") as target:
-            shutil.copyfileobj(source, target, _COPY_BYTES)
+        with entry.open(os.O_WRONLY | os.O_CREAT | os.O_EXCL) as file:
+            with open(file, "wb", closefd=False) as target:
+                shutil.copyfileobj(source, target, _COPY_BYTES)
+            self._set_attributes(file, member)
 
     def _count(self, size_bytes: int) -> None:
         self._so_far.size_bytes += size_bytes
         if size_bytes < 0 or self._so_far.size_bytes > self._bounds.size_bytes:
             raise BadImage(f"more than {self._bounds.size_bytes} bytes when unpacked")
 
-    def _symbolic_link(self, member: tarfile.TarInfo, path: str) -> None:
-        """Whatever it says: nothing here follows it out of the root, nor will a container."""
-        if not member.linkname or len(os.fsencode(member.linkname)) >= 4096:
-            raise BadImage(f"{member.name!r}: invalid link")
-        os.symlink(member.linkname, path)
+    def _fifo(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        os.mkfifo(entry.name, 0o600, dir_fd=entry.parent)
+        with entry.open(os.O_RDONLY | os.O_NONBLOCK) as fifo:
+            self._set_attributes(fifo, member)
 
-    def _hard_link(self, member: tarfile.TarInfo, path: str) -> None:
+    def _symbolic_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
+        """Create the link with any target: `_located` never follows a link out of the root."""
+        if not member.linkname or len(os.fsencode(member.linkname)) > _PATH_BYTES_MAX:
+            raise BadImage(f"{member.name!r}: invalid link")
+        name, parent = entry.name, entry.parent
+        os.symlink(member.linkname, name, dir_fd=parent)
+        if self._is_root:
+            os.chown(name, _id(member.uid), _id(member.gid), dir_fd=parent, follow_symlinks=False)
+        with contextlib.suppress(OverflowError, OSError):
+            os.utime(name, _times(member), dir_fd=parent, follow_symlinks=False)
+
+    def _hard_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
         parts = _parts(member.linkname)
         if not parts:
             raise BadImage(f"{member.name!r} links to the root")
-        folder, _ = resolve(self._root, parts[:-1])
-        source = os.path.join(folder, parts[-1])
-        if os.path.isdir(source) and not os.path.islink(source):
-            raise BadImage(f"{member.name!r} is a hard link to a folder")
-        os.link(source, path, follow_symlinks=False)
+        with _located(self._root, parts, create=False) as source:
+            if source.is_directory():
+                raise BadImage(f"{member.name!r} is a hard link to a directory")
+            os.link(
+                source.name,
+                entry.name,
+                src_dir_fd=source.parent,
+                dst_dir_fd=entry.parent,
+                follow_symlinks=False,
+            )
 
-    def _attributes(self, path: str, member: tarfile.TarInfo) -> None:
-        """Owner first: a change of it clears the set-user-id bit. Without root there is none."""
-        is_link = member.issym()
+    def _set_attributes(self, descriptor: int, member: tarfile.TarInfo) -> None:
+        """Set the owner (only as root), extended attributes, mode and times of an open file."""
         if self._is_root:
-            os.chown(path, _id(member.uid), _id(member.gid), follow_symlinks=False)
-            self._extended(path, member)
-        if not is_link:
-            mode = member.mode & (0o7777 if self._is_root else 0o1777)
-            os.chmod(path, mode if self._is_root else mode | (0o700 if member.isdir() else 0o600))
+            # The owner comes first, because chown clears set-user-ID bits and file capabilities.
+            os.chown(descriptor, _id(member.uid), _id(member.gid))
+            _set_extended_attributes(descriptor, member)
+            os.chmod(descriptor, member.mode & 0o7777)
+        else:
+            os.chmod(descriptor, member.mode & 0o1777 | (0o700 if member.isdir() else 0o600))
         with contextlib.suppress(OverflowError, OSError):
-            time_s = min(max(member.mtime, 0), 2**33)
-            os.utime(path, (time_s, time_s), follow_symlinks=False)
+            os.utime(descriptor, _times(member))
 
-    def _extended(self, path: str, member: tarfile.TarInfo) -> None:
-        for key, value in member.pax_headers.items():
-            name = key.removeprefix(_XATTR)
-            if key.startswith(_XATTR) and name.startswith(_XATTRS_KEPT):
-                with contextlib.suppress(OSError):  # not every file system has them
-                    data = value.encode("utf-8", "surrogateescape")
-                    os.setxattr(path, name, data, follow_symlinks=False)
+
+def _set_extended_attributes(descriptor: int, member: tarfile.TarInfo) -> None:
+    for key, value in member.pax_headers.items():
+        name = key.removeprefix(_XATTR)
+        if key.startswith(_XATTR) and name.startswith(_XATTRS_KEPT):
+            with contextlib.suppress(OSError):  # Some file systems have no extended attributes.
+                os.setxattr(descriptor, name, value.encode("utf-8", "surrogateescape"))
+
+
+def _times(member: tarfile.TarInfo) -> tuple[float, float]:
+    time_s = min(max(member.mtime, 0), 2**33)
+    return time_s, time_s
 
 
 def _id(number: int) -> int:
@@ -325,34 +353,84 @@ def _parts(name: str) -> list[str]:
     return found
 
 
-def resolve(root: str, parts: list[str]) -> tuple[str, int]:
-    """Where a path leads inside `root`, all its links followed as if `root` were `/`.
+@contextlib.contextmanager
+def _located(root: int, parts: Sequence[str], *, create: bool) -> Iterator[_Entry]:
+    """Open the parent directory of `parts`. With `create`, create the directories on the way."""
+    with contextlib.ExitStack() as stack:
+        path = (*_resolve(root, parts[:-1]), parts[-1])
+        parent = root
+        for name in path[:-1]:
+            if create:
+                _ensure_directory(_Entry(parent, (name,)))
+            parent = stack.enter_context(_opened(name, _DIRECTORY, parent))
+        yield _Entry(parent, path)
 
-    What does not exist is taken as it is written. Also the number of links that were followed;
-    beyond 255 it gives up and answers with what it has.
+
+def _ensure_directory(entry: _Entry) -> None:
+    if not entry.is_directory():
+        with _times_kept(entry.parent):
+            entry.remove()  # A lower layer may have a file where this layer implies a directory.
+            os.mkdir(entry.name, 0o755, dir_fd=entry.parent)
+
+
+def _resolve(root: int, parts: Sequence[str]) -> list[str]:
+    """Return `parts` without symbolic links, treating `root` as `/`.
+
+    Components that do not exist are returned as written. Raises ValueError.
     """
-    links, done = 0, [root]
-    waiting = list(reversed(parts))
-    while waiting and links <= _LINKS_MAX:
-        part = waiting.pop()
-        if part == "..":
-            done = done[: max(1, len(done) - 1)]
-            continue
-        path = os.path.join(done[-1], part)
-        try:
-            target = os.readlink(path)
-        except OSError:  # no link, or not there
-            done.append(path)
-            continue
-        links += 1
-        done = done[:1] if target.startswith("/") else done
-        waiting += [each for each in reversed(target.split("/")) if each not in ("", ".")]
-    return done[-1], links
+    waiting, links = list(reversed(parts)), 0
+    path: list[str] = []
+    directories: list[int] = []  # One descriptor for each leading component of `path` that exists.
+    try:
+        while waiting:
+            name = waiting.pop()
+            parent = directories[-1] if directories else root
+            exists = len(directories) == len(path)
+            if name == "..":
+                del path[-1:]
+            elif exists and (target := _link_target(parent, name)):
+                links += 1
+                path = [] if target.startswith("/") else path
+                waiting += [each for each in reversed(target.split("/")) if each not in ("", ".")]
+            else:
+                path.append(name)
+                if exists:
+                    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+                        directories.append(os.open(name, _DIRECTORY, dir_fd=parent))
+            while len(directories) > len(path):
+                os.close(directories.pop())
+            if links > _LINKS_MAX:
+                raise ValueError(f"the path has more than {_LINKS_MAX} symbolic links")
+            if len(path) > _DEPTH_MAX:
+                raise ValueError(f"the path is more than {_DEPTH_MAX} directories deep")
+    finally:
+        for directory in directories:
+            os.close(directory)
+    if len(os.fsencode("/".join(path))) > _PATH_BYTES_MAX:
+        raise ValueError(f"the path is longer than {_PATH_BYTES_MAX} bytes")
+    return path
 
 
-def _remove(path: str) -> None:
-    if os.path.isdir(path) and not os.path.islink(path):
-        shutil.rmtree(path)
-    else:
-        with contextlib.suppress(FileNotFoundError):
-            os.unlink(path)
+def _link_target(directory: int, name: str) -> str:
+    """Return the target of a symbolic link, or "" if `name` is missing or is not a link."""
+    try:
+        return os.readlink(name, dir_fd=directory)
+    except OSError:
+        return ""
+
+
+@contextlib.contextmanager
+def _opened(name: str, flags: int, directory: int | None = None) -> Iterator[int]:
+    descriptor = os.open(name, flags, 0o600, dir_fd=directory)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def _times_kept(directory: int) -> Iterator[None]:
+    """Restore the times of a directory after changing its entries."""
+    before = os.fstat(directory)
+    yield
+    os.utime(directory, ns=(before.st_atime_ns, before.st_mtime_ns))

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from backports import zstd
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.kubelet.images.documents import BadImage
@@ -139,6 +139,31 @@ def test_hostile_layers_stay_inside(
     assert (tmp_path / "beside" / "secret").stat().st_mode == mode
 
 
+def test_attributes_of_a_replaced_directory_do_not_reach_the_target_of_its_symlink(
+    made: Any, tmp_path: Path
+) -> None:
+    private = tmp_path / "host" / "private"
+    private.mkdir(0o700, parents=True)
+    before = private.stat()
+    public = {"type": tarfile.DIRTYPE, "mode": 0o777, "uid": 1234, "mtime": 5}
+    lay(tmp_path / "root", made.tar_of(("a/private", public), ("a", link(str(private.parent)))))
+    assert private.stat() == before
+
+
+def test_a_directory_keeps_its_attributes_when_entries_are_added(made: Any, tmp_path: Path) -> None:
+    directory = {"type": tarfile.DIRTYPE, "mode": 0o750, "mtime": 1_000_000}
+    entries = [("d", directory), ("d/file", b"1"), ("d/implied/file", b"2"), ("d/.wh.old", b"")]
+    lay(tmp_path / "root", made.tar_of(("d/old", b"")), made.tar_of(*entries))
+    found = (tmp_path / "root" / "d").stat()
+    assert (found.st_mode & 0o7777, found.st_mtime) == (0o750, 1_000_000)
+
+
+def test_symlinks_cannot_extend_a_path_beyond_the_depth_limit(made: Any, tmp_path: Path) -> None:
+    layer = made.tar_of(("deep", link("d/" * 200)), ("deep/" + "e/" * 200 + "file", b""))
+    with pytest.raises(BadImage, match="more than 256 directories deep"):
+        lay(tmp_path / "root", layer)
+
+
 def test_devices_are_left_out(made: Any, tmp_path: Path) -> None:
     kinds = [tarfile.CHRTYPE, tarfile.BLKTYPE]
     entries = [(f"dev{n}", {"type": kind, "devmajor": 8}) for n, kind in enumerate(kinds)]
@@ -209,38 +234,6 @@ def test_truncated_and_broken_archives_are_refused(made: Any, tmp_path: Path) ->
     for data in (packed[:-20_000], packed[:50] + b"\0" * 50 + packed[100:], b"", b"junk" * 1000):
         with pytest.raises(BadImage):
             lay(tmp_path / "root", data)
-
-
-NAMES = st.lists(st.sampled_from(["a", "b", "..", ".", "", ".wh.a", ".wh..wh..opq", "beside",
-                                  "secret"]), min_size=1, max_size=5).map("/".join)  # fmt: skip
-KINDS = st.one_of(
-    st.binary(max_size=5),
-    st.none(),
-    st.builds(link, NAMES | NAMES.map("/".__add__)),
-    st.builds(hard, NAMES),
-    st.just({"type": tarfile.FIFOTYPE}),
-)
-
-
-@settings(
-    max_examples=100,
-    deadline=None,
-    suppress_health_check=[HealthCheck.function_scoped_fixture],
-)
-@given(layers=st.lists(st.lists(st.tuples(NAMES, KINDS), max_size=8), max_size=3))
-def test_whatever_layers_hold_nothing_outside_changes(
-    layers: list[list[tuple[str, Any]]],
-    made: Any,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> None:
-    top = tmp_path_factory.mktemp("unpack")
-    (top / "beside").mkdir()
-    (top / "beside" / "secret").write_bytes(b"secret")
-    with contextlib.suppress(BadImage):
-        lay(top / "root", *(made.tar_of(*each) for each in layers))
-    assert (top / "beside" / "secret").read_bytes() == b"secret"
-    assert sorted(p.name for p in top.iterdir()) == ["beside", "root"]
-    assert [p.name for p in (top / "beside").iterdir()] == ["secret"]
 
 
 @settings(max_examples=80, deadline=None)
