@@ -51,7 +51,11 @@ SETTINGS = {
 
 @dataclass(frozen=True)
 class RayHead:
-    """What identifies a head that we started. `session_id` is a POSIX session."""
+    """Identifies a head that we started.
+
+    `session_id` is a POSIX session. `temp_folder` is the directory that contains all of Ray's
+    files; `end` removes it.
+    """
 
     folder: str
     address: str
@@ -76,11 +80,13 @@ def start(
     Ray listens on the port on every interface, so no other head of this machine may have it; the
     token keeps strangers out. `preload` names the modules that every worker will need.
     """
-    temp_folder = f"/tmp/raykube-{secrets.token_hex(4)}"  # Ray's sockets limit the path's length
+    # Ray makes its own directory world-writable, so only a private parent keeps other users out.
+    # The path is short because Ray appends up to 65 bytes and a socket path is limited to 107.
+    temp_folder = f"/tmp/raykube-{secrets.token_hex(4)}"
     os.makedirs(temp_folder, mode=0o700)
     _write_token(folder)
     log_path = Path(folder) / "logs" / "ray-head.log"
-    command = _command(address, temp_folder)
+    command = _command(address, f"{temp_folder}/ray")
     with log_path.open("wb") as output:
         process = subprocess.Popen(
             command,
@@ -105,7 +111,7 @@ def start(
     return head
 
 
-def _command(address: str, temp_folder: str) -> list[str]:
+def _command(address: str, ray_directory: str) -> list[str]:
     host, _, port = address.rpartition(":")
     cores = os.cpu_count() or 1
     return [
@@ -115,7 +121,7 @@ def _command(address: str, temp_folder: str) -> list[str]:
         "--min-worker-port=0", "--max-worker-port=0",
         "--include-dashboard=false", "--no-monitor", "--include-log-monitor=false",
         "--disable-usage-stats", f"--num-cpus={max(2, cores)}",
-        "--object-store-memory=80000000", f"--temp-dir={temp_folder}", "--labels=host=local",
+        "--object-store-memory=80000000", f"--temp-dir={ray_directory}", "--labels=host=local",
     ]  # fmt: skip
 
 

@@ -90,6 +90,12 @@ def test_a_backup_that_is_cut_short_is_refused_and_leaves_nothing(cluster, small
     shutil.rmtree(kept_logs(refused))
 
 
+def test_other_users_cannot_reach_rays_session_directory(cluster):
+    private = Path(ray_head.load(str(cluster.folder)).temp_folder)
+    assert list(private.glob("**/sockets/raylet")), "Ray's sockets are below the directory"
+    assert private.stat().st_mode & 0o7777 == 0o700
+
+
 def test_the_same_name_twice_is_refused_and_harms_nothing(cluster):
     again = cluster.raykube("up", "--kubeconfig", cluster.kubeconfig, check=False)
     assert again.returncode == 4

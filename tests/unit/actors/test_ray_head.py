@@ -1,6 +1,7 @@
 """The files of a private Ray head."""
 
 import fcntl
+import json
 import os
 
 import pytest
@@ -21,3 +22,13 @@ def test_whoever_clears_the_temporary_folder_finds_the_heads_files_in_use(tmp_pa
     with pytest.raises(BlockingIOError):
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     os.close(descriptor)
+
+
+def test_a_head_recorded_without_a_private_parent_is_cleaned_up(tmp_path):
+    """Earlier versions gave Ray the recorded directory itself. Its parent is not ours to delete."""
+    files = tmp_path / "tmp" / "raykube-0a1b2c3d"
+    (files / "session_1" / "sockets").mkdir(parents=True)
+    record = {"folder": str(tmp_path), "address": "127.0.0.1:1", "session_id": -2}
+    (tmp_path / "ray.json").write_text(json.dumps(record | {"temp_folder": str(files)}))
+    ray_head.end(ray_head.load(str(tmp_path)))
+    assert list(tmp_path.rglob("*")) == [tmp_path / "tmp"]
