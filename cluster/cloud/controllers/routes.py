@@ -26,7 +26,7 @@ def missing(wanted: Iterable[Route], present: Iterable[Route]) -> list[Route]:
 def superfluous(
     wanted: Iterable[Route], present: Iterable[Route], clusters: Sequence[str]
 ) -> list[Route]:
-    """Those within the cluster's ranges that lead to no node any more."""
+    """Return the routes inside the cluster's CIDRs that no longer lead to a node."""
     needed = {(route.cidr, route.node) for route in wanted}
     return [
         route
@@ -37,8 +37,12 @@ def superfluous(
 
 
 def _is_within(cidr: str, clusters: Sequence[str]) -> bool:
+    """Test containment, not overlap: a default route overlaps every CIDR but is not ours."""
     network = ipaddress.ip_network(cidr, strict=False)
-    return any(network.overlaps(ipaddress.ip_network(each)) for each in clusters)
+    return any(
+        network.network_address in cluster and network.broadcast_address in cluster
+        for cluster in map(ipaddress.ip_network, clusters)
+    )
 
 
 def condition(created: bool) -> Object:
