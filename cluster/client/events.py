@@ -18,6 +18,7 @@ from cluster.machinery.status import ApiError
 
 log = logging.getLogger(__name__)
 
+_NAME_MAX = 253
 _FIELDS = ("kind", "namespace", "name", "uid", "apiVersion", "fieldPath")
 
 
@@ -112,7 +113,8 @@ class EventRecorder:
         occurrence = series.occurrence
         suffix = f"{round(series.last_s * 1e9):x}"
         component = self._source["component"]
-        name = f"{occurrence.target['name']}.{suffix}"
+        prefix = occurrence.target["name"][: _NAME_MAX - len(suffix) - 1].rstrip(".-")
+        name = f"{prefix}.{suffix}"
         return {
             "apiVersion": "v1",
             "kind": "Event",

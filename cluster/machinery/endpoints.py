@@ -24,13 +24,18 @@ def of_port(port: Object, slices: Iterable[Object]) -> list[Endpoint]:
     for item in slices:
         for entry in item.get("ports") or ():
             same = (entry.get("name") or "") == (port.get("name") or "")
-            if not same or entry.get("port") is None:
+            if not same or not is_port(entry.get("port")):
                 continue
             if entry.get("protocol", "TCP") != port.get("protocol", "TCP"):
                 continue
             for endpoint in item.get("endpoints") or ():
                 found += [(endpoint, Backend(a, entry["port"])) for a in endpoint["addresses"][:1]]
     return found
+
+
+def is_port(number: int | None) -> bool:
+    """The API server accepts an EndpointSlice port that is absent or out of range."""
+    return number is not None and 0 < number < 65536
 
 
 def choose(endpoints: Sequence[Endpoint]) -> tuple[Backend, ...]:

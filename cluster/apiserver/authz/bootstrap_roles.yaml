@@ -206,6 +206,7 @@ cluster_roles:
   system:coredns:  # this cluster's own name server
     - list,watch core endpoints,services,pods,namespaces
     - list,watch discovery.k8s.io endpointslices
+    - events
   system:simulated-nodes:  # the fleets of simulated nodes
     - read core nodes,pods
     - patch core nodes/status,pods/status
