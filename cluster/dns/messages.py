@@ -14,6 +14,10 @@ NEGATIVE_TTL_S = 5
 PLAIN_UDP_SIZE_BYTES_MAX = 512
 UDP_SIZE_BYTES_MAX = 1232
 
+_MESSAGE_BYTES_MAX = 64_000
+"""For records. A message has at most 65,535 bytes, including the header and the question."""
+_RECORD_BYTES = {"A": 16, "AAAA": 28}
+
 _REVERSE = (".in-addr.arpa", ".ip6.arpa")
 _RDATA: dict[str, Callable[[str], Any]] = {
     "A": dnslib.A,
@@ -48,16 +52,28 @@ def _reply_with(query: Any, zone: Zone, answer: Answer, rotation: int) -> Any:
     message = query.reply(ra=1, aa=1)
     values = answer.values
     start = rotation % len(values) if values else 0
-    for value in (*values[start:], *values[:start]):
+    values, room_bytes = _fitting(answer.type_, (*values[start:], *values[:start]))
+    for value in values:
         rdata = _srv(value) if answer.type_ == "SRV" else _RDATA[answer.type_](value)
         message.add_answer(_record(query.q.qname, answer.type_, rdata, TTL_S))
     if not values:
         message.header.rcode = dnslib.RCODE.NOERROR if answer.exists else dnslib.RCODE.NXDOMAIN
         message.add_auth(_authority(zone.domain))
     if answer.type_ == "SRV":
-        _add_targets(message, zone, values)
+        _add_targets(message, zone, values, room_bytes)
     _add_edns(query, message)
     return message
+
+
+def _fitting(type_: str, values: tuple[str, ...]) -> tuple[tuple[str, ...], int]:
+    """Return the values that fit into one message, and the number of bytes that are left."""
+    room_bytes = _MESSAGE_BYTES_MAX
+    for count, value in enumerate(values):
+        size_bytes = _RECORD_BYTES.get(type_) or 14 + len(value)
+        if size_bytes > room_bytes:
+            return values[:count], 0
+        room_bytes -= size_bytes
+    return values, room_bytes
 
 
 def is_alias_only(message: Any) -> bool:
@@ -82,11 +98,14 @@ def _srv(value: str) -> Any:
     return dnslib.SRV(int(priority), int(weight), int(port), target)
 
 
-def _add_targets(message: Any, zone: Zone, values: tuple[str, ...]) -> None:
+def _add_targets(message: Any, zone: Zone, values: tuple[str, ...], room_bytes: int) -> None:
     """The addresses of SRV targets, so that nobody has to ask again."""
     for target in sorted({value.split(" ")[3] for value in values}):
         for type_ in ("A", "AAAA"):
             for address in zone.answer(target.lower(), type_).values:
+                room_bytes -= _RECORD_BYTES[type_] + len(target)
+                if room_bytes < 0:
+                    return
                 message.add_ar(_record(target, type_, _RDATA[type_](address), TTL_S))
 
 

@@ -16,7 +16,8 @@ from actors.seams import Seams
 from actors.seams.network import Listener
 from actors.settings import read
 from actors.tasks import Tasks
-from cluster.client import Client, ClientConfig, Informer
+from cluster.client import Client, ClientConfig, EventRecorder, Informer
+from cluster.client.problem_events import ProblemEvents
 from cluster.dns import messages, zone
 from cluster.dns.faults import DnsFaults, Undo
 from cluster.dns.sent_answers import SentAnswers
@@ -55,6 +56,19 @@ class Responder:
             return None
         if query.header.opcode != 0:
             return bytes(messages.failure(query, dnslib.RCODE.NOTIMP).pack())
+        try:
+            return await self._reply(query, data, tcp=tcp, aliases=aliases)
+        except (
+            dnslib.DNSError,
+            dnslib.DNSLabelError,
+            dnslib.buffer.BufferError,
+            UnicodeError,
+        ) as error:
+            # The API accepts names that DNS cannot encode, such as a long externalName label.
+            log.info("failed to encode the response for %s: %s", messages.name_of(query), error)
+            return bytes(messages.failure(query, dnslib.RCODE.SERVFAIL).pack())
+
+    async def _reply(self, query: Any, data: bytes, *, tcp: bool, aliases: int) -> bytes:
         message = self._from_zone(query)
         if message is None:
             return await self._forwarded(query, data, tcp=tcp)
@@ -188,7 +202,7 @@ class DnsServer:
         """Raises OSError if the address is taken; a lack of rights is told by `health` instead."""
         settings = read(DnsServerSettings, config)
         places = [_host_and_port(each) for each in ip_families.each(settings.address)]
-        self._domain, upstreams = settings.domain, settings.upstreams
+        self._builder, upstreams = zone.ZoneBuilder(settings.domain), settings.upstreams
         if upstreams is None:
             own = {host for host, _ in places}
             upstreams = [server for server in _host_servers() if server not in own]
@@ -201,6 +215,9 @@ class DnsServer:
             self._problem = f"cannot listen on {settings.address}: {error}"
             log.warning(self._problem)
         self._client = Client(ClientConfig.from_dict(settings.client), seams, "dns")
+        self._events = EventRecorder(self._client, seams, "dns")
+        self._events.start()
+        self._problems = ProblemEvents(self._events)
         self._services = Informer(self._client, "services")
         self._slices = Informer(self._client, "endpointslices.discovery.k8s.io")
         self._informers = [self._services, self._slices]
@@ -224,11 +241,12 @@ class DnsServer:
 
     def _current(self) -> zone.Zone | None:
         """Built again by the first query after a change, so a burst of changes costs one build."""
-        if not all(informer.has_synced for informer in self._informers):
+        if not self._informers or not all(each.has_synced for each in self._informers):
             return None
         if self._stale or self._zone is None:
             self._stale = False
-            self._zone = zone.build(self._services.list(), self._slices.list(), self._domain)
+            self._zone = self._builder.build(self._services.list(), self._slices.list())
+            self._problems.replace("zone", self._builder.problems)
         return self._zone
 
     async def stop(self) -> None:
@@ -240,6 +258,7 @@ class DnsServer:
         for informer in self._informers:
             await informer.stop()
         if self._client is not None:
+            await self._events.stop()
             await self._client.close()
 
     def faults(self) -> dict[str, Callable[[Mapping[str, Any]], Undo]]:

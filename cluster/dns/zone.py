@@ -11,16 +11,20 @@ import contextlib
 import ipaddress
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from cluster.machinery import ip_families
+from cluster.machinery import endpoints, ip_families, isolation, meta
+from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
 
 SERVICE_LABEL = "kubernetes.io/service-name"
 SCHEMA_VERSION = "1.1.0"
 
-Names = Mapping[str, Mapping[str, list[str]]]
+RECORDS_MAX = 50_000
+"""Per Service. The ports and addresses of a headless Service multiply."""
+
+Names = Mapping[str, Mapping[str, Iterable[str]]]
 
 
 @dataclass(frozen=True)
@@ -38,7 +42,6 @@ class Zone:
     def __init__(self, domain: str, names: Names) -> None:
         self.domain = domain
         self._names = names
-        self._parents = _parents(names, domain)
 
     def is_mine(self, name: str) -> bool:
         """Whether no other server can know better."""
@@ -50,7 +53,7 @@ class Zone:
         if records is None:
             records = self._pod_record(name)
         if records is None:
-            return Answer(name in self._parents)
+            return Answer(False)
         if type_ not in records and "CNAME" in records:
             return Answer(True, "CNAME", tuple(records["CNAME"]))
         return Answer(True, type_, tuple(records.get(type_, ())))
@@ -71,16 +74,6 @@ class Zone:
         return None
 
 
-def _parents(names: Iterable[str], domain: str) -> set[str]:
-    """Names that exist only because something is below them."""
-    found = {domain, f"svc.{domain}", f"pod.{domain}"}
-    for name in names:
-        while name.endswith("." + domain):
-            name = name.partition(".")[2]
-            found.add(name)
-    return found
-
-
 def _type_of(address: str) -> str:
     return "AAAA" if ":" in address else "A"
 
@@ -90,62 +83,135 @@ def reverse_name(ip: str) -> str:
 
 
 def build(services: Iterable[Object], slices: Iterable[Object], domain: str) -> Zone:
-    """The zone of everything that the API knows."""
-    by_service: dict[str, list[Object]] = defaultdict(list)
-    for item in slices:
-        owner = (item["metadata"].get("labels") or {}).get(SERVICE_LABEL)
-        if owner and item.get("addressType") != "FQDN":
-            by_service[f"{item['metadata']['namespace']}/{owner}"].append(item)
-    builder = _Builder(domain)
-    for service in services:
-        key = f"{service['metadata']['namespace']}/{service['metadata']['name']}"
-        builder.add(service, by_service.get(key, []))
-    return Zone(domain, builder.names)
+    """Build the zone from scratch."""
+    return ZoneBuilder(domain).build(services, slices)
 
 
-class _Builder:
+class ZoneBuilder:
+    """Caches records per Service, so that a large Service costs time only when it changes."""
+
     def __init__(self, domain: str) -> None:
         self._domain = domain
-        self.names: dict[str, dict[str, list[str]]] = {}
-        self._put(f"dns-version.{domain}", "TXT", SCHEMA_VERSION)
+        self._records: dict[str, _ServiceRecords] = {}
+
+    @property
+    def problems(self) -> list[Problem]:
+        """The Services whose records are incomplete in the last zone."""
+        failed = (each for each in self._records.values() if each.error)
+        return [Problem(each.service, "IncompleteDNSRecords", each.error) for each in failed]
+
+    def build(self, services: Iterable[Object], slices: Iterable[Object]) -> Zone:
+        by_service: dict[str, list[Object]] = defaultdict(list)
+        for item in slices:
+            owner = (item["metadata"].get("labels") or {}).get(SERVICE_LABEL)
+            if owner and item.get("addressType") != "FQDN":
+                by_service[f"{item['metadata']['namespace']}/{owner}"].append(item)
+        self._records = {
+            meta.key(each): self._of(each, by_service.get(meta.key(each), []))
+            for each in sorted(services, key=isolation.age)
+        }
+        return Zone(self._domain, self._merged())
+
+    def _of(self, service: Object, slices: list[Object]) -> _ServiceRecords:
+        known = self._records.get(meta.key(service))
+        if known is not None and (known.service, known.slices) == (service, slices):
+            return known
+        return _ServiceRecords(service, slices, self._domain)
+
+    def _merged(self) -> Names:
+        """Only reverse names can conflict. The name of a cluster IP is its own Service's alone."""
+        domain = self._domain
+        names: dict[str, Mapping[str, Iterable[str]]] = {
+            domain: {},
+            f"svc.{domain}": {},
+            f"pod.{domain}": {},
+            f"dns-version.{domain}": {"TXT": [SCHEMA_VERSION]},
+        }
+        pointers: dict[str, list[str]] = defaultdict(list)
+        for each in self._records.values():
+            for reverse, target in each.endpoint_pointers:
+                pointers[reverse].append(target)
+        names |= {reverse: {"PTR": targets} for reverse, targets in pointers.items()}
+        for each in self._records.values():
+            names |= each.names
+        return names
+
+
+class _TooManyRecords(Exception):
+    pass
+
+
+class _ServiceRecords:
+    """The records of one Service. `error` says why some are missing."""
+
+    def __init__(self, service: Object, slices: list[Object], domain: str) -> None:
+        self.service, self.slices, self.error = service, slices, ""
+        self.names: dict[str, dict[str, dict[str, None]]] = {}
+        self.endpoint_pointers: dict[tuple[str, str], None] = {}
+        self._domain, self._count = domain, 0
+        try:
+            self._add()
+        except _TooManyRecords:
+            limit = f"only the first {RECORDS_MAX} DNS records of the Service are served"
+            self.error = f"{limit}; reduce its ports or endpoints"
+        except Exception as error:  # One unforeseen object must not take down the whole zone.
+            self.error = (
+                f"failed to build the DNS records of the Service: {error!r}; check its spec"
+            )
 
     def _put(self, name: str, type_: str, value: str) -> None:
-        values = self.names.setdefault(name.lower(), {}).setdefault(type_, [])
-        if value not in values:
-            values.append(value)
+        self._count += 1
+        if self._count > RECORDS_MAX:
+            raise _TooManyRecords
+        self._create(name.lower()).setdefault(type_, {})[value] = None
 
-    def add(self, service: Object, slices: Iterable[Object]) -> None:
-        metadata, spec = service["metadata"], service["spec"]
+    def _create(self, name: str) -> dict[str, dict[str, None]]:
+        """Create the name and its parents, which exist even though they have no records."""
+        parent = name.partition(".")[2]
+        if parent not in self.names and parent.endswith(f".svc.{self._domain}"):
+            self._create(parent)
+        return self.names.setdefault(name, {})
+
+    def _add(self) -> None:
+        metadata, spec = self.service["metadata"], self.service["spec"]
         name = f"{metadata['name']}.{metadata['namespace']}.svc.{self._domain}"
         if spec.get("type") == "ExternalName":
             self._put(name, "CNAME", spec["externalName"].rstrip("."))
         elif spec.get("clusterIP") == "None":
-            self.names.setdefault(name.lower(), {})  # exists, also without endpoints
-            for item in slices:
-                self._add_headless(name, item)
-        elif addresses := ip_families.of_service(service):
+            self._add_headless(name)
+        elif addresses := ip_families.of_service(self.service):
             for address in addresses:
                 self._put(name, _type_of(address), address)
                 self._put(reverse_name(address), "PTR", name)
-            for port in spec.get("ports") or ():
-                self._add_srv(name, port, int(port["port"]), name)
+            self._add_srv(name, _named(spec.get("ports") or ()), name)
 
-    def _add_srv(self, service: str, port: Object, number: int, target: str) -> None:
-        if port.get("name"):
-            protocol = port.get("protocol", "TCP").lower()
-            self._put(f"_{port['name']}._{protocol}.{service}", "SRV", f"0 100 {number} {target}")
+    def _add_srv(self, service: str, ports: Sequence[Object], target: str) -> None:
+        for port in ports:
+            name = f"_{port['name']}._{port.get('protocol', 'TCP').lower()}.{service}"
+            self._put(name, "SRV", f"0 100 {port['port']} {target}")
 
-    def _add_headless(self, service: str, item: Object) -> None:
-        for endpoint in item.get("endpoints") or ():
-            if (endpoint.get("conditions") or {}).get("ready") is False:
-                continue
+    def _add_headless(self, service: str) -> None:
+        """Address records come first, so that the limit cuts SRV records."""
+        self._create(service.lower())  # The name exists even without endpoints.
+        targets = [self._add_endpoints(service, item) for item in self.slices]
+        for item, names in zip(self.slices, targets, strict=True):
+            ports = _named(item.get("ports") or ())
+            for name in names:
+                self._add_srv(service, ports, name)
+
+    def _add_endpoints(self, service: str, item: Object) -> list[str]:
+        """Add the addresses of a slice, and return the names of its endpoints."""
+        names = []
+        for endpoint in filter(endpoints.is_ready, item.get("endpoints") or ()):
             for address in endpoint.get("addresses") or ():
-                label = endpoint.get("hostname") or re.sub("[.:]", "-", address)
-                own = f"{label}.{service}"
+                own = f"{endpoint.get('hostname') or re.sub('[.:]', '-', address)}.{service}"
                 self._put(service, _type_of(address), address)
                 self._put(own, _type_of(address), address)
                 if endpoint.get("hostname"):
-                    self._put(reverse_name(address), "PTR", own)
-                for port in item.get("ports") or ():
-                    if port.get("port") is not None:
-                        self._add_srv(service, port, int(port["port"]), own)
+                    self.endpoint_pointers[reverse_name(address), own] = None
+                names.append(own)
+        return names
+
+
+def _named(ports: Iterable[Object]) -> list[Object]:
+    return [port for port in ports if port.get("name") and endpoints.is_port(port.get("port"))]

@@ -25,7 +25,13 @@ class Chains(IncrementalRules):
         await command.restore(iptables.changes(old, new, self._hooks), self._family)
 
     async def _make(self, every: Objects) -> None:
-        saved, own = await command.saved(self._family), iptables.prefix(self.name)
-        wanted = union([self._base, every])
-        text = iptables.creation(saved, own, wanted, self._hooks)
-        await command.restore(text, self._family)
+        saved = await command.saved(self._family)
+        await command.restore(self._whole(saved, every), self._family)
+
+    async def check(self, every: Objects) -> str:
+        """Try these objects without affecting traffic. Return the error, or ""."""
+        return await command.check(*command.restoring(self._family), text=self._whole("", every))
+
+    def _whole(self, saved: str, every: Objects) -> str:
+        own = iptables.prefix(self.name)
+        return iptables.creation(saved, own, union([self._base, every]), self._hooks)

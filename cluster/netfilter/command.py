@@ -17,6 +17,8 @@ log = logging.getLogger(__name__)
 
 _TIMEOUT_S, _LETTERS_PER_S = 30.0, 20_000
 """What has very many rules to say takes its time."""
+_ERROR_MAX = 2000
+"""nft repeats each rejected line, and a line can have megabytes."""
 RESTORE = ("iptables-restore", "--noflush", "-w", "10")
 """Of IPv4. Changes what its input says, table by table, and waits for others that change
 something."""
@@ -32,7 +34,7 @@ def _output(*command: str, text: str = "") -> str:
     except subprocess.TimeoutExpired as error:
         raise OSError(str(error)) from error
     if done.returncode:
-        raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
+        raise OSError(f"{' '.join(command)}: {done.stderr.strip()[:_ERROR_MAX]}")
     return done.stdout
 
 
@@ -79,6 +81,14 @@ def delete_chains(owner: str, family: Family = V4) -> None:
 async def change(text: str) -> None:
     """Apply all of `text` or, if any of it cannot be, nothing. Raises OSError."""
     await asyncio.to_thread(_output, "nft", "-f", "-", text=text)
+
+
+async def check(*command: str, text: str) -> str:
+    """Run the command in a temporary network namespace. Return its error, or "".
+
+    The kernel itself judges the rules, and no traffic is affected.
+    """
+    return await asyncio.to_thread(run, "unshare", "--net", *command, text=text)
 
 
 def restoring(family: Family) -> tuple[str, ...]:

@@ -6,12 +6,15 @@ The link is named after the range of the node's pods, so that whoever ends the n
 from __future__ import annotations
 
 import errno
+import logging
 import os
 import socket
 from collections.abc import Set
 
 from cluster.netfilter import interfaces
 from cluster.netfilter.netlink import Netlink
+
+log = logging.getLogger(__name__)
 
 _PREFIX = "rkip"
 _OWN = "/proc/thread-self/ns/net"
@@ -41,23 +44,32 @@ class HeldAddresses:
         self._known: Set[str] = frozenset()
 
     def keep(self, wanted: Set[str]) -> None:
-        """Hold those of these that the machine has not got, and no others. Raises OSError."""
+        """Hold the given addresses that the host lacks, and no others. Raises OSError.
+
+        An address that the kernel rejects is skipped, and tried again by the next call.
+        """
         if self._held is None:  # the node may have been here before
             there = [*interfaces.addresses(), *interfaces.addresses_ipv6()]
             self._held = {address for name, address in there if name == self._name}
         gone = self._held - wanted
         new = _missing(wanted - self._known - self._held)
-        if gone or new:
-            self._change(gone, new)
-        self._held, self._known = self._held - gone | new, wanted
+        rejected = self._change(gone, new) if gone or new else set()
+        self._held, self._known = self._held - gone | new - rejected, wanted - rejected
 
-    def _change(self, gone: Set[str], new: Set[str]) -> None:
+    def _change(self, gone: Set[str], new: Set[str]) -> set[str]:
+        """Return the new addresses that the kernel rejects."""
+        rejected = set()
         with Netlink() as own:
             index = _made(own, self._name)
             for address in gone:
                 own.remove_address(address, index)
             for address in new:
-                own.add_address(address, index)
+                try:
+                    own.add_address(address, index)
+                except OSError as error:
+                    log.warning("failed to add address %s to %s: %s", address, self._name, error)
+                    rejected.add(address)
+        return rejected
 
 
 def _missing(addresses: Set[str]) -> set[str]:

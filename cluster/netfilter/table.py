@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from cluster.netfilter import command
 from cluster.netfilter.families import V4, Family
 from cluster.netfilter.incremental import IncrementalRules
 from cluster.netfilter.objects import Objects, commands
@@ -37,4 +38,11 @@ class Table(IncrementalRules):
         await self._run(commands(self.name, old, new, self._family) or self._look)
 
     async def _make(self, every: Objects) -> None:
-        await self._run(self.creation + commands(self.name, Objects(), every, self._family))
+        await self._run(self._whole(every))
+
+    async def check(self, every: Objects) -> str:
+        """Try these objects without affecting traffic. Return the error, or ""."""
+        return await command.check("nft", "-f", "-", text=self._whole(every))
+
+    def _whole(self, every: Objects) -> str:
+        return self.creation + commands(self.name, Objects(), every, self._family)

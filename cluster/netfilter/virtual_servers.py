@@ -44,34 +44,42 @@ def _ipvs() -> Iterator[Any]:
         yield kernel
 
 
-def change(wanted: Mapping[Virtual, Collection[Real]], pods: str, scheduler: str) -> None:
-    """Of all that lead to these pods, there are those that are wanted. Raises OSError."""
+def change(
+    wanted: Mapping[Virtual, Collection[Real]], pods: str, scheduler: str
+) -> dict[Virtual, OSError]:
+    """Set the virtual servers of this pod range, and return the ones that the kernel rejects.
+
+    Raises OSError if IPVS cannot be used at all.
+    """
     for name, value in _WANTED.items():
         (_SETTINGS / name).write_text(value, encoding="ascii")
-    _take(steps(_there(pods), wanted), scheduler)
+    return _take(steps(_there(pods), wanted), scheduler)
 
 
 def remove(pods: str) -> None:
     """All that lead to these pods, with their connections. Raises OSError."""
-    _take([Step("del", virtual) for virtual in _there(pods)])
+    for error in _take([Step("del", virtual) for virtual in _there(pods)]).values():
+        raise error
 
 
 def _there(pods: str) -> Table:
     return leading_to(pods, parse(_LISTED.read_text("ascii"))) if _LISTED.exists() else {}
 
 
-def _take(each: Iterable[Step], scheduler: str = "") -> None:
-    todo = list(each)
+def _take(each: Iterable[Step], scheduler: str = "") -> dict[Virtual, OSError]:
+    """Execute the steps. A failed step skips only the later steps of its own virtual server."""
+    todo, failed = list(each), dict[Virtual, OSError]()
     if not todo:
-        return
+        return failed
     from pyroute2.netlink.exceptions import NetlinkError
 
     with _ipvs() as kernel:
-        for step in todo:
+        for step in (step for step in todo if step.virtual not in failed):
             try:
                 _tell(kernel, step, scheduler)
             except NetlinkError as error:
-                raise OSError(error.code, f"IPVS: {step}: {error}") from error
+                failed[step.virtual] = OSError(error.code, f"IPVS: {step}: {error}")
+    return failed
 
 
 def _tell(kernel: Any, step: Step, scheduler: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from cluster.machinery import ip_families
-from cluster.proxy.kernel import KernelRules, Rules
+from cluster.proxy.kernel import KernelRules, Rejected, Rules
 from cluster.proxy.modes import Settings
 from cluster.proxy.node_ranges import NodeRanges
 
@@ -22,9 +22,13 @@ class _ByFamily:
     def __init__(self, by_name: Mapping[str, KernelRules]) -> None:
         self._by_name = by_name
 
-    async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
+    async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected:
+        rejected = Rejected()
         for family, kernel in self._by_name.items():
-            await kernel.change(*(_of(family, rules) for rules in (old, new, wanted)))
+            rejected |= (
+                await kernel.change(*(_of(family, each) for each in (old, new, wanted))) or {}
+            )
+        return rejected
 
 
 def _of(family: str, rules: Rules) -> Rules:

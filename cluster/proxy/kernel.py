@@ -16,28 +16,32 @@ from typing import Protocol
 from actors.seams import Seams
 from cluster.machinery import ip_families
 from cluster.machinery.endpoints import Backend
+from cluster.machinery.isolation import Rejections
 from cluster.netfilter import conntrack
 from cluster.netfilter.conntrack import Flow
 from cluster.proxy import machine_addresses
-from cluster.proxy.modes import Settings
+from cluster.proxy.modes import RuleRejected, Settings
 from cluster.proxy.rules import Frontend, Rule
 from cluster.proxy.userspace import UserspaceProxy
 
 log = logging.getLogger(__name__)
 
 Rules = dict[Frontend, Rule]
+Rejected = dict[Frontend, str]
+"""Frontends that the kernel does not accept, with the error."""
 
 
 class KernelRules(Protocol):
     """What a mode has in the kernel. It outlives the node's process."""
 
-    async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
+    async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected | None:
         """Replace `old` by `new`. `wanted` is the full set afterwards.
 
         Rules outlive the node's process: after its restart `old` is empty, and what the kernel
         still has must go. Every 30 s at most this is called without a change, and must restore
         rules that somebody has flushed. See `IncrementalRules`.
 
+        Returns the frontends that were left out, if there are any: see `IsolatedRules`.
         Raises OSError: the rules before are then still in force."""
         ...
 
@@ -50,6 +54,7 @@ class KernelProxy:
         self._kernel = kernel
         self._rules, self._listened, self._in_force = Rules(), Rules(), Rules()
         self._own = frozenset[str]()
+        self._rejections, self._rejected = Rejections[Frontend](seams.clock.now), Rejected()
         self._families = ip_families.of_list(settings.pods)
 
     @property
@@ -63,15 +68,18 @@ class KernelProxy:
             f: rules[f] for f in changed if f in rules and self._is_listened(f, rules[f])
         }
         failed = await self._sockets.apply(self._listened)
-        again = changed | self._listened.keys()
+        rejected = self._rejections.current(rules.get)
+        again = changed | self._listened.keys() | (self._rejected.keys() - rejected.keys())
         wanted = without(self._in_force, again) | {
             f: rules[f]
             for f in again
-            if f in rules and f not in failed and not needs_socket(f, rules[f])
+            if f in rules and f not in failed and f not in rejected
+            if not needs_socket(f, rules[f])
         }
-        await self._program(wanted, again)
-        self._rules = dict(rules)
-        return failed
+        newly_rejected = await self._program(wanted, again)
+        self._rejections.add(newly_rejected, rules.get)
+        self._rules, self._rejected = dict(rules), rejected | newly_rejected
+        return failed | {f: RuleRejected(error) for f, error in self._rejected.items()}
 
     def _changed(self, rules: Mapping[Frontend, Rule]) -> set[Frontend]:
         own, before = self._addresses(), self._rules
@@ -87,15 +95,16 @@ class KernelProxy:
     def _is_listened(self, frontend: Frontend, rule: Rule) -> bool:
         return frontend.host in self._own or needs_socket(frontend, rule)
 
-    async def _program(self, wanted: Rules, among: Collection[Frontend]) -> None:
+    async def _program(self, wanted: Rules, among: Collection[Frontend]) -> Rejected:
         """`among`: all whose rules may differ."""
         changed = [f for f in among if self._in_force.get(f) is not wanted.get(f)]
         old = {f: self._in_force[f] for f in changed if f in self._in_force}
         new = {f: wanted[f] for f in changed if f in wanted}
-        await self._kernel.change(old, new, wanted)
-        self._in_force = wanted
-        if answering := answering_udp(old, new):
+        rejected = await self._kernel.change(old, new, wanted) or {}
+        self._in_force = without(wanted, rejected) if rejected else wanted
+        if answering := answering_udp(old, without(new, rejected)):
             await asyncio.to_thread(_forget, answering)
+        return rejected
 
     async def stop(self) -> None:
         await self._sockets.stop()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster.proxy.rules import Frontend, Rule
+from cluster.proxy.rules import Frontend, Rule, merge
 
 
 class OwnedRules:
@@ -20,9 +20,6 @@ class OwnedRules:
         else:
             self._of.pop(owner, None)
 
-    def all(self) -> dict[Frontend, Rule]:
-        """Where two want the same address and port, the one that was there first has it."""
-        merged: dict[Frontend, Rule] = {}
-        for rules in reversed(self._of.values()):
-            merged |= rules
-        return merged
+    def all(self) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
+        """Return the rules that apply, and the rules that lose their frontend to another owner."""
+        return merge(self._of.values())

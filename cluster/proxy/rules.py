@@ -8,12 +8,13 @@ it or its zone; session affinity by client. All modes of the proxy make these ru
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import IntEnum
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
-from cluster.machinery import endpoints, ip_families
+from cluster.machinery import addresses, endpoints, ip_families, isolation
 from cluster.machinery.endpoints import Backend, Endpoint
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
@@ -33,6 +34,16 @@ class Frontend(NamedTuple):
     host: str
     port: int
     protocol: str
+
+
+class Claim(IntEnum):
+    """How an owner got a frontend. The lowest value wins a conflict: addresses and ports that the
+    cluster allocates come before those that users choose."""
+
+    ALLOCATED = 0
+    LOAD_BALANCER = 1
+    HOST_PORT = 2
+    EXTERNAL_IP = 3
 
 
 @dataclass(frozen=True)
@@ -56,6 +67,8 @@ class Rule:
     inside: Inside | None = None
     """For addresses of external traffic with the policy `Local`: the backends that clients in the
     cluster reach there, which are not only those of this node."""
+    precedence: tuple[Claim, tuple[str, ...]] = field(default=(Claim.ALLOCATED, ()), compare=False)
+    """The claim and the owner's age. Of two rules for one frontend, the lower one applies."""
 
     @property
     def is_sticky(self) -> bool:
@@ -101,10 +114,24 @@ def build(services: Iterable[Object], slices: Iterable[Object], here: Here) -> d
     for item in slices:
         for key in service_of(item):
             by_service[key].append(item)
-    rules: dict[Frontend, Rule] = {}
-    for service in services:
-        rules |= of_service(service, by_service[_key(service)], here)
-    return rules
+    return merge([of_service(each, by_service[_key(each)], here) for each in services])[0]
+
+
+def merge(
+    owners: Collection[Mapping[Frontend, Rule]],
+) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
+    """Combine the rules of all owners. Also return the rules that lose a conflict."""
+    merged: dict[Frontend, Rule] = {}
+    overridden = []
+    for rules in owners:
+        if merged.keys().isdisjoint(rules):
+            merged |= rules
+            continue
+        for frontend, rule in rules.items():
+            if (other := merged.setdefault(frontend, rule)) is not rule:
+                merged[frontend], loser = sorted((other, rule), key=lambda each: each.precedence)
+                overridden.append((frontend, loser))
+    return merged, overridden
 
 
 def service_of(piece: Object) -> list[str]:
@@ -120,10 +147,27 @@ def of_service(service: Object, slices: Sequence[Object], here: Here) -> dict[Fr
     if not (address := address_of(service, here.family)):
         return {}
     rules: dict[Frontend, Rule] = {}
-    slices = of_family(slices, here.family)
+    by_port = slices_by_port(of_family(slices, here.family))
     for port in service["spec"].get("ports") or ():
-        rules |= _OfPort(service, address, port, endpoints.of_port(port, slices), here).rules()
+        found = endpoints.of_port(port, by_port.get(port_key(port), ()))
+        rules |= _OfPort(service, address, port, found, here).rules()
     return rules
+
+
+def port_key(port: Object) -> tuple[str, str]:
+    """Return the name and protocol, which match a Service port with an EndpointSlice port."""
+    return port.get("name") or "", port.get("protocol", "TCP")
+
+
+def slices_by_port(slices: Iterable[Object]) -> dict[tuple[str, str], list[Object]]:
+    """Split the slices into slices with one port each, so that many ports take linear time."""
+    found = defaultdict(list)
+    for each in slices:
+        for port in each.get("ports") or ():
+            found[port_key(port)].append(
+                {"ports": [port], "endpoints": each.get("endpoints") or ()}
+            )
+    return found
 
 
 def of_family(slices: Iterable[Object], family: str) -> list[Object]:
@@ -157,20 +201,23 @@ class _OfPort:
 
     def rules(self) -> dict[Frontend, Rule]:
         spec, here = self.service["spec"], self.here
-        rules = {self._at(self.address, "port"): self._inside()}
-        near = here.beside or [here.node]
+        near, rules = here.beside or [here.node], {}
         for address in self._outer_addresses():
-            rules[self._at(address, "port")] = self._outside(near, address)
-        for address in _balanced(self.service, here.family):
-            sources = _sources(spec, here.ip, address)
-            rule = replace(self._outside(near, address), sources=sources)
-            rules[self._at(address, "port")] = rule
+            rule = self._outside(near, address)
+            rules[self._at(address, "port")] = self._claimed(rule, Claim.EXTERNAL_IP)
+        for address in balancer_addresses(self.service, here.family):
+            rule = replace(self._outside(near, address), sources=_sources(spec, here.ip, address))
+            rules[self._at(address, "port")] = self._claimed(rule, Claim.LOAD_BALANCER)
+        rules[self._at(self.address, "port")] = self._inside()
         if self.port.get("nodePort") and here.ip:
             own = replace(self._outside([here.node], own_pods=True), at_node=True)
             rules[self._at(here.ip, "nodePort")] = own
             machine = replace(self._outside(near), at_node=True, shared=False)
             rules |= {self._at(address, "nodePort"): machine for address in here.machine}
         return rules
+
+    def _claimed(self, rule: Rule, claim: Claim) -> Rule:
+        return replace(rule, precedence=(claim, isolation.age(self.service)))
 
     def _at(self, host: str, port: str) -> Frontend:
         return Frontend(host, self.port[port], self.port.get("protocol", "TCP"))
@@ -212,7 +259,7 @@ class _OfPort:
         return Rule(_key(self.service), endpoints.choose(usable), affinity_s)
 
 
-def _balanced(service: Object, family: str) -> Iterator[str]:
+def balancer_addresses(service: Object, family: str) -> Iterator[str]:
     """Addresses of its load balancer that lead to nodes unchanged. One that speaks for its clients
     (ipMode: Proxy) has to be asked itself."""
     balancer = (service.get("status") or {}).get("loadBalancer") or {}
@@ -248,12 +295,14 @@ def of_host_ports(pods: Iterable[Object], node_ip: str) -> dict[Frontend, Rule]:
             continue  # with the node's network a container listens there itself
         for port in host_ports(pod):
             host = port.get("hostIP") or everywhere
-            if ip_families.of(host) != ip_families.of(node_ip):
+            # The API server accepts any text as `hostIP`.
+            if addresses.parse(host) is None or ip_families.of(host) != ip_families.of(node_ip):
                 continue
             where = node_ip if host == everywhere else ip_families.canonical(host)
             frontend = Frontend(where, port["hostPort"], port.get("protocol", "TCP"))
             backends = (Backend(ip, port["containerPort"]),)
-            rules[frontend] = Rule(f"{namespace}/{name}", backends, kind="Pod", at_node=True)
+            rule = Rule(f"{namespace}/{name}", backends, kind="Pod", at_node=True)
+            rules[frontend] = replace(rule, precedence=(Claim.HOST_PORT, isolation.age(pod)))
     return rules
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_network
 from typing import Any
@@ -14,14 +14,17 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
+from cluster.client.problem_events import ProblemEvents
 from cluster.machinery import ip_families, meta
 from cluster.machinery.ip_families import IPV4
+from cluster.machinery.isolation import Problem
 from cluster.netfilter import neighbours
-from cluster.proxy import health_checks, machine_addresses, modes, own_health, rules
-from cluster.proxy.health_checks import Address, Check, HealthChecks
+from cluster.proxy import machine_addresses, modes, own_health, rules, service_checks
+from cluster.proxy.health_checks import HealthChecks
 from cluster.proxy.locality import Ranges
 from cluster.proxy.owned_rules import OwnedRules
 from cluster.proxy.rules import Frontend, Here, Rule
+from cluster.proxy.service_checks import NOT_PROGRAMMED, Programmed
 
 log = logging.getLogger(__name__)
 
@@ -84,6 +87,7 @@ class Proxy:
         self._client = Client(client, seams, f"kube-proxy/{self._node_name}")
         self._events = EventRecorder(self._client, seams, "kube-proxy", self._node_name)
         self._events.start()
+        self._problems = ProblemEvents(self._events)
         self._services = Informer(self._client, "services")
         by_service = {"service": rules.service_of}
         self._slices = Informer(
@@ -134,7 +138,7 @@ class Proxy:
     async def _apply(self) -> None:
         self._update(self._where())
         await self._checks.apply()
-        wanted = self._rules.all()
+        wanted, overridden = self._rules.all()
         try:
             failed = await self._proxy.apply(wanted)
         except OSError as error:
@@ -142,7 +146,7 @@ class Proxy:
             log.warning(self._problem)
             return
         self._announce({frontend.host for frontend in wanted})
-        self._report(wanted, failed)
+        self._problems.replace(_OWN, self._frontend_problems(wanted, failed, overridden))
         self._failed, self._problem, self._updated_s = failed, "", self._seams.clock.wall()
 
     def _announce(self, hosts: set[str]) -> None:
@@ -163,13 +167,10 @@ class Proxy:
             self._checks.replace(_OWN, own)
         for key in outdated:
             service, slices = self._services.get(key), [*self._slices.by_index("service", key)]
-            found, checks = dict[Frontend, Rule](), dict[Address, Check]()
-            for here in places:
-                if service is not None:
-                    found |= rules.of_service(service, slices, here)
-                    checks |= health_checks.of_service(service, slices, here)
-            self._rules.replace(key, found)
-            self._checks.replace(key, checks)
+            found = service_checks.program(service, slices, places) if service else Programmed()
+            self._rules.replace(key, found.rules)
+            self._checks.replace(key, found.checks)
+            self._problems.replace(key, found.problems)
         host_ports = dict[Frontend, Rule]()
         for address in filter(None, (here.ip for here in places)):
             host_ports |= rules.of_host_ports(self._pods.list(), address)
@@ -192,18 +193,32 @@ class Proxy:
         beside = tuple(self._settings.beside)
         return Here(self._node_name, ip, ranges, zone, beside, others, family)
 
-    def _report(self, wanted: Mapping[Frontend, Rule], failed: Mapping[Frontend, OSError]) -> None:
-        for frontend, error in failed.items():
-            if frontend in self._failed:
-                continue
-            where = f"{frontend.host}:{frontend.port}/{frontend.protocol}"
-            message = f"node {self._node_name} cannot listen on {where}: {error}"
-            log.warning(message)
-            rule = wanted[frontend]
-            owner = {"Service": self._services, "Pod": self._pods}[rule.kind].get(rule.owner)
-            if owner is not None:
-                subject = {"kind": rule.kind, "apiVersion": "v1"} | owner
-                self._events.event(subject, "Warning", "FailedToBindPort", message)
+    def _frontend_problems(
+        self,
+        desired: Mapping[Frontend, Rule],
+        failed: Mapping[Frontend, OSError],
+        overridden: Iterable[tuple[Frontend, Rule]],
+    ) -> Iterator[Problem]:
+        """Yield one problem per owner and reason: a Service can have thousands of frontends."""
+        found: dict[tuple[str, str, str], str] = {}
+        for frontend, error in sorted(failed.items()):
+            rule, where = desired[frontend], _describe(frontend)
+            if isinstance(error, modes.RuleRejected):
+                reason, text = NOT_PROGRAMMED, f"failed to program {where}"
+            else:
+                reason, text = "FailedToBindPort", f"cannot listen on {where}"
+            message = f"node {self._node_name} {text}: {error}"
+            is_first = found.setdefault((rule.kind, rule.owner, reason), message) is message
+            if is_first and frontend not in self._failed:
+                log.warning("%s %s: %s", rule.kind, rule.owner, message)
+        for frontend, rule in overridden:
+            text = "belongs to another Service or pod; choose another address or port"
+            found.setdefault(
+                (rule.kind, rule.owner, "AddressInUse"), f"{_describe(frontend)} {text}"
+            )
+        for (kind, key, reason), message in found.items():
+            if owner := {"Service": self._services, "Pod": self._pods}[kind].get(key):
+                yield Problem({"kind": kind, "apiVersion": "v1"} | owner, reason, message)
 
     async def stop(self) -> None:
         await self._tasks.stop()
@@ -218,6 +233,10 @@ class Proxy:
     async def health(self) -> Health:
         facts = {"rules": len(self._proxy.frontends), "not_bound": len(self._failed)}
         return Health(not self._problem, self._problem, facts)
+
+
+def _describe(frontend: Frontend) -> str:
+    return f"{frontend.host}:{frontend.port}/{frontend.protocol}"
 
 
 def _of_mode(settings: ProxySettings) -> modes.Settings:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import logging
+import resource
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from actors.seams import Seams, steering
 from actors.tasks import Tasks
+from cluster.machinery import isolation, meta
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.proxy.balancer import Balancer
 from cluster.proxy.rules import Frontend, Rule
@@ -52,9 +56,10 @@ class UserspaceProxy:
         listened on, so that they refuse connections."""
         self._hold({frontend.host for frontend in rules})
         rules = {frontend: rule for frontend, rule in rules.items() if rule.reachable}
+        failed = self._over_share(rules)
+        rules = {frontend: rule for frontend, rule in rules.items() if frontend not in failed}
         for frontend in [f for f in self._open if f not in rules]:
             await self._open.pop(frontend).close()
-        failed = {}
         for frontend, rule in rules.items():
             opened = self._open.get(frontend)
             if opened is not None:
@@ -66,6 +71,23 @@ class UserspaceProxy:
             except OSError as error:
                 failed[frontend] = error
         return failed
+
+    def _over_share(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
+        """Return the frontends that get no socket because file descriptors are short.
+
+        Listeners may use half of the process's descriptors. Connections and the kubelet need the
+        rest. The namespaces with the most frontends are cut first.
+        """
+        capacity = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
+        if len(rules) <= capacity:
+            return {}
+        by_namespace = defaultdict(list)
+        for frontend in sorted(rules, key=lambda each: each not in self._open):
+            by_namespace[meta.split_key(rules[frontend].owner)[0]].append(frontend)
+        share = isolation.fair_share(map(len, by_namespace.values()), capacity)
+        advice = "raise `ulimit -n` or use --proxy-mode nftables"
+        error = OSError(errno.EMFILE, f"the namespace has used up its share of sockets; {advice}")
+        return {frontend: error for each in by_namespace.values() for frontend in each[share:]}
 
     def _hold(self, hosts: set[str]) -> None:
         try:

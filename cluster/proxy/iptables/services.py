@@ -12,6 +12,8 @@ from cluster.proxy.iptables.chains import MARKED, Names
 from cluster.proxy.node_ranges import NodeRanges
 from cluster.proxy.rules import Frontend, Rule
 
+_COMMENT_MAX = 255
+
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
     """Each address has chains of its own, so that a change of one leaves the others alone."""
@@ -51,7 +53,7 @@ class _OfFrontend:
         """Whoever may not come gets no further, and is refused after that."""
         names = self._names
         where = f"nat/{names.ports if self._rule.at_node else names.services}"
-        why = f'-m comment --comment "{self._rule.owner}" -j {self._chain("SVC")}'
+        why = f'-m comment --comment "{self._rule.owner[:_COMMENT_MAX]}" -j {self._chain("SVC")}'
         for source in self._rule.sources or [""]:
             yield (where, f"-s {source} {self._to}" if source else self._to), why
 

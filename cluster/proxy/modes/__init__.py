@@ -39,6 +39,10 @@ class Settings:
     """Of IPVS."""
 
 
+class RuleRejected(OSError):
+    """The kernel does not accept the rule of a frontend."""
+
+
 class Proxier(Protocol):
     """Makes the rules come true on its node. Connections that are open stay so."""
 

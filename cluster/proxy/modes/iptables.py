@@ -11,6 +11,7 @@ from cluster.netfilter.iptables import creation, prefix
 from cluster.netfilter.objects import Objects, union
 from cluster.proxy import by_family
 from cluster.proxy.iptables import chains, services
+from cluster.proxy.isolated_rules import IsolatedRules
 from cluster.proxy.kernel import KernelProxy, Rules
 from cluster.proxy.modes import Settings
 from cluster.proxy.node_ranges import NodeRanges
@@ -19,7 +20,11 @@ IN_KERNEL = True
 
 
 def create(seams: Seams, settings: Settings) -> KernelProxy:
-    return KernelProxy(seams, settings, by_family.kernel_rules(settings, IptablesRules))
+    return KernelProxy(seams, settings, by_family.kernel_rules(settings, kernel_rules))
+
+
+def kernel_rules(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> IsolatedRules:
+    return IsolatedRules(IptablesRules(ranges, is_beside_ipvs=is_beside_ipvs))
 
 
 def why_not() -> str:
@@ -41,6 +46,9 @@ class IptablesRules:
         await self._chains.change(
             self._objects(old), self._objects(new), lambda: self._objects(wanted)
         )
+
+    async def check(self, rules: Rules) -> str:
+        return await self._chains.check(self._objects(rules))
 
     def _objects(self, rules: Rules) -> Objects:
         return union(services.objects(f, rule, self._ranges) for f, rule in rules.items())

@@ -14,9 +14,8 @@ from cluster.netfilter import families, virtual_servers
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.netfilter.ipvs import Real, Virtual
 from cluster.proxy import by_family
-from cluster.proxy.kernel import KernelProxy, KernelRules, Rules
+from cluster.proxy.kernel import KernelProxy, KernelRules, Rejected, Rules, without
 from cluster.proxy.modes import Settings, iptables
-from cluster.proxy.modes.iptables import IptablesRules
 from cluster.proxy.node_ranges import NodeRanges
 from cluster.proxy.rules import Frontend, Rule
 
@@ -26,7 +25,7 @@ IN_KERNEL = True
 def create(seams: Seams, settings: Settings) -> KernelProxy:
     def make(ranges: NodeRanges) -> KernelRules:
         is_ipv4 = ranges.family == families.V4
-        return IpvsRules(ranges, settings.scheduler) if is_ipv4 else IptablesRules(ranges)
+        return IpvsRules(ranges, settings.scheduler) if is_ipv4 else iptables.kernel_rules(ranges)
 
     return KernelProxy(seams, settings, by_family.kernel_rules(settings, make))
 
@@ -46,27 +45,32 @@ def is_balanced(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> bool:
 class IpvsRules:
     def __init__(self, ranges: NodeRanges, scheduler: str) -> None:
         self._ranges, self._scheduler = ranges, scheduler
-        self._rest = IptablesRules(ranges, is_beside_ipvs=True)
+        self._rest = iptables.kernel_rules(ranges, is_beside_ipvs=True)
         self._held = HeldAddresses(ranges.pods)
         self._balanced = Rules()
 
-    async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
+    async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected:
         gone = self._others(old)
         kept = {f: rule for f, rule in self._balanced.items() if f not in old}
         self._balanced = kept | {
             f: rule for f, rule in new.items() if is_balanced(f, rule, self._ranges)
         }
+        others = self._others(new), self._others(wanted)
+        rejected = Rejected()
         if self._ranges.is_first:
             self._held.keep({frontend.host for frontend in self._balanced})
-            await asyncio.to_thread(self._balance)
-        await self._rest.change(gone, self._others(new), self._others(wanted))
+            rejected = await asyncio.to_thread(self._balance)
+        rejected |= await self._rest.change(gone, *others)
+        self._balanced = without(self._balanced, rejected)
+        return rejected
 
-    def _balance(self) -> None:
+    def _balance(self) -> Rejected:
         wanted = {
             Virtual(*frontend): [Real(each.host, each.port) for each in rule.backends]
             for frontend, rule in self._balanced.items()
         }
-        virtual_servers.change(wanted, self._ranges.all_pods, self._scheduler)
+        failed = virtual_servers.change(wanted, self._ranges.all_pods, self._scheduler)
+        return {Frontend(*each): str(error) for each, error in failed.items() if each in wanted}
 
     def _others(self, rules: Rules) -> Rules:
         return {f: rule for f, rule in rules.items() if f not in self._balanced}

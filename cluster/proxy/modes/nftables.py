@@ -8,6 +8,7 @@ from cluster.netfilter import command
 from cluster.netfilter.objects import Objects, commands, union
 from cluster.netfilter.table import Run, Table
 from cluster.proxy import by_family
+from cluster.proxy.isolated_rules import IsolatedRules
 from cluster.proxy.kernel import KernelProxy, Rules
 from cluster.proxy.modes import Settings
 from cluster.proxy.nftables import services, table
@@ -18,8 +19,10 @@ IN_KERNEL = True
 
 
 def create(seams: Seams, settings: Settings) -> KernelProxy:
-    kernel = by_family.kernel_rules(settings, lambda ranges: NftablesRules(ranges, command.change))
-    return KernelProxy(seams, settings, kernel)
+    def make(ranges: NodeRanges) -> IsolatedRules:
+        return IsolatedRules(NftablesRules(ranges, command.change))
+
+    return KernelProxy(seams, settings, by_family.kernel_rules(settings, make))
 
 
 def why_not() -> str:
@@ -42,6 +45,9 @@ class NftablesRules:
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
         gone = services.without_shared(self._objects(old), lambda: self._shared(wanted))
         await self._table.change(gone, self._objects(new), lambda: self._objects(wanted))
+
+    async def check(self, rules: Rules) -> str:
+        return await self._table.check(self._objects(rules))
 
     def _objects(self, rules: Rules) -> Objects:
         return union(services.objects(f, rule, self._ranges) for f, rule in rules.items())

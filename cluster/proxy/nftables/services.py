@@ -25,8 +25,6 @@ from cluster.proxy.rules import Frontend, Rule
 
 _SEED = "0x72617931"
 """Of all nodes: a client that none of them knows gets the same endpoint from each."""
-_CLIENTS_MAX = 65535
-"""Of one endpoint, whose affinity is remembered."""
 
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
@@ -99,11 +97,15 @@ def _draw(protocol: str, rule: Rule) -> list[str]:
 
 
 def _memory(rule: Rule) -> dict[str, str]:
-    """Sets of the clients that stay with an endpoint, which go with it."""
+    """Return one set per endpoint for the clients that stay with that endpoint.
+
+    The kernel limits such a set to 65,535 clients by itself. With an explicit `size` it would
+    allocate 2 MB per endpoint in advance.
+    """
     if not rule.is_sticky:
         return {}
     kept = f"flags dynamic,timeout; timeout {_time(rule)};"
-    options = f"type {_family(rule).address}; size {_CLIENTS_MAX}; {kept}"
+    options = f"type {_family(rule).address}; {kept}"
     return {_clients(backend, rule): options for backend in rule.reachable}
 
 

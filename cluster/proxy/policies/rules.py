@@ -7,10 +7,12 @@ refuses the rest. `accept` ends one direction: the other one is asked by a chain
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from ipaddress import ip_network
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv6Address, ip_network
 
+from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.selectors import from_object
 from cluster.netfilter import families
@@ -19,6 +21,13 @@ from cluster.netfilter.objects import Element, Objects
 from cluster.proxy.policies.pods import Pod, Pods
 
 _NAME_MAX = 150
+SELECTORS_MAX = 2_000
+"""Rules and peers with selectors in one policy. Each is evaluated again when a pod changes."""
+ENTRIES_MAX = 20_000
+"""Address ranges and ports in one policy."""
+
+_Interval = tuple[int, int]
+"""The first and the last number."""
 
 
 @dataclass(frozen=True)
@@ -52,8 +61,33 @@ chain {name} {{ type filter hook forward priority {priority - 5};
 }}"""
 
 
-def build(policies: Iterable[Object], pods: Pods, node: str, family: Family = V4) -> Objects:
-    """All that the policies add to this node's table of an IP family, of which `pods` are seen."""
+def excess(spec: Object) -> str:
+    """Return why a policy is too large to be programmed, or ""."""
+    selectors = entries = 0
+    for direction in _directions(spec):
+        for rule in spec.get(direction.name) or ():
+            blocks = [peer.get("ipBlock") for peer in rule.get(direction.peers) or ()]
+            selectors += 1 + blocks.count(None)
+            entries += sum(1 + len(block.get("except") or ()) for block in blocks if block)
+            entries += len(rule.get("ports") or ())
+    if selectors > SELECTORS_MAX:
+        return f"it has {selectors} rules and selectors (limit: {SELECTORS_MAX})"
+    if entries > ENTRIES_MAX:
+        return f"it has {entries} address ranges and ports (limit: {ENTRIES_MAX})"
+    return ""
+
+
+def build(
+    policies: Iterable[Object],
+    pods: Pods,
+    node: str,
+    family: Family = V4,
+    closed: Collection[str] = (),
+) -> Objects:
+    """Return the objects that the policies add to this node's table of an IP family.
+
+    The policies whose keys are in `closed` isolate the pods that they select, and allow nothing.
+    """
     parts = _Parts()
     chains: dict[tuple[Direction, str], list[str]] = {}
     for policy in policies:
@@ -61,12 +95,15 @@ def build(policies: Iterable[Object], pods: Pods, node: str, family: Family = V4
         selected = pods.selected(namespace, from_object(spec.get("podSelector") or {}))
         own = [pod for pod in selected if pod.node == node]
         for direction in _directions(spec) if own else ():
+            pod_chains = [chains.setdefault((direction, pod.ip), []) for pod in own]
+            if meta.key(policy) in closed:
+                continue
             name = _chain(direction, policy)
             _Policy(direction, name, namespace, own, pods, parts, family).add(
                 spec.get(direction.name) or ()
             )
-            for pod in own:
-                chains.setdefault((direction, pod.ip), []).append(f"jump {name}")
+            for each in pod_chains:
+                each.append(f"jump {name}")
     for (direction, ip), jumps in chains.items():
         name = f"{direction.name}-{ip.replace(':', '_')}"
         itself = f"{family.ip} {direction.other} {ip} accept"
@@ -123,41 +160,86 @@ class _Policy:
         self.parts.chains[self.name] = tuple(found)
 
     def _rule(self, name: str, rule: Object) -> list[str]:
-        """One line for each way in which a packet can fit."""
+        """Return at most 12 lines, however many peers and ports the rule has.
+
+        The kernel limits the expressions in one line, so ranges and ports are merged into sets.
+        """
         peers = rule.get(self.direction.peers) or ()
         selecting = [peer for peer in peers if not peer.get("ipBlock")]
         meant = [pod for peer in selecting for pod in self.pods.meant(peer, self.namespace)]
-        ways = [self._block(peer["ipBlock"]) for peer in peers if peer.get("ipBlock")]
+        ways = [] if peers else [""]
+        if ranges := self._ranges(peer["ipBlock"] for peer in peers if peer.get("ipBlock")):
+            ways.append(f"{self._other} {ranges}")
         if selecting:
             known = self.parts.set_of(name, self.family.address, (pod.ip for pod in meant))
             ways.append(f"{self._other} {known}")
-        ways = [way for way in ways if way] if peers else [""]
         targets = self.own if self.direction is INGRESS else meant if peers else self.pods.all()
-        ports = [
-            self._port(f"{name}/{at}", port, targets)
-            for at, port in enumerate(rule.get("ports") or ())
-        ]
+        ports = [*self._ports(name, rule.get("ports") or (), targets)]
         return [" ".join(f"{way} {port} accept".split()) for way in ways for port in ports or [""]]
 
-    def _block(self, block: Object) -> str:
-        """ "" for one of the other IP family."""
-        if families.of(block["cidr"]) != self.family:
-            return ""
-        parts = [str(ip_network(block["cidr"], strict=False))]
-        parts += [f"!= {ip_network(e, strict=False)}" for e in block.get("except") or ()]
-        return " ".join(f"{self._other} {part}" for part in parts)
+    def _ranges(self, blocks: Iterable[Object]) -> str:
+        """Return "" if the blocks contain no address of this IP family."""
+        own = (each for each in blocks if families.of(each["cidr"]) == self.family)
+        return _address_set(tuple((each["cidr"], *(each.get("except") or ())) for each in own))
 
-    def _port(self, name: str, port: Object, targets: Iterable[Pod]) -> str:
-        """`targets`: those whose port it can be, if it has a name."""
-        protocol, number = port.get("protocol", "TCP"), port.get("port")
-        match = f"meta l4proto {protocol.lower()}"
-        if number is None:
-            return match
-        if isinstance(number, int):
-            return f"{match} th dport {number}" + (
-                f"-{port['endPort']}" if "endPort" in port else ""
-            )
-        named = (f"{pod.ip} . {pod.ports[number, protocol]}" for pod in targets
-                 if (number, protocol) in pod.ports)  # fmt: skip
-        known = self.parts.set_of(name, f"{self.family.address} . inet_service", named)
-        return f"{match} {self.family.ip} daddr . th dport {known}"
+    def _ports(self, name: str, ports: Sequence[Object], targets: Sequence[Pod]) -> Iterator[str]:
+        """`targets`: the pods in which named ports are looked up."""
+        for protocol in sorted({port.get("protocol", "TCP") for port in ports}):
+            own = [port for port in ports if port.get("protocol", "TCP") == protocol]
+            match = f"meta l4proto {protocol.lower()}"
+            if any(port.get("port") is None for port in own):
+                yield match
+                continue
+            names = {port["port"] for port in own if isinstance(port["port"], str)}
+            numbered = (port for port in own if port["port"] not in names)
+            if spans := _merged((p["port"], p.get("endPort") or p["port"]) for p in numbered):
+                yield f"{match} th dport {_anonymous_set(spans)}"
+            if names:
+                keys = (
+                    f"{pod.ip} . {number}"
+                    for pod in targets
+                    for (port_name, port_protocol), number in pod.ports.items()
+                    if port_name in names and port_protocol == protocol
+                )
+                kind = f"{self.family.address} . inet_service"
+                known = self.parts.set_of(f"{name}/{protocol.lower()}", kind, keys)
+                yield f"{match} {self.family.ip} daddr . th dport {known}"
+
+
+@lru_cache(maxsize=64)
+def _address_set(blocks: tuple[tuple[str, ...], ...]) -> str:
+    """Each block is a range followed by its exceptions. All blocks have the same IP family."""
+    spans = _merged(span for cidr, *excepted in blocks for span in _remainder(cidr, excepted))
+    address = IPv4Address if blocks and families.of(blocks[0][0]) == V4 else IPv6Address
+    return _anonymous_set([(address(first), address(last)) for first, last in spans])
+
+
+def _remainder(cidr: str, excepted: Iterable[str]) -> Iterator[_Interval]:
+    first, last = _interval(cidr)
+    for start, end in _merged(map(_interval, excepted)):
+        if first < start:
+            yield first, start - 1
+        first = end + 1
+    if first <= last:
+        yield first, last
+
+
+def _interval(cidr: str) -> _Interval:
+    network = ip_network(cidr, strict=False)
+    return int(network.network_address), int(network.broadcast_address)
+
+
+def _merged(intervals: Iterable[_Interval]) -> list[_Interval]:
+    """Sort the intervals and join those that overlap or touch, as nftables requires."""
+    merged: list[_Interval] = []
+    for first, last in sorted(intervals):
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = merged[-1][0], max(last, merged[-1][1])
+        else:
+            merged.append((first, last))
+    return merged
+
+
+def _anonymous_set(spans: Sequence[tuple[object, object]]) -> str:
+    text = ", ".join(str(first) if first == last else f"{first}-{last}" for first, last in spans)
+    return f"{{ {text} }}" if len(spans) > 1 else text

@@ -14,18 +14,21 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
+from cluster.client.problem_events import ProblemEvents
+from cluster.machinery import meta
 from cluster.machinery.ip_families import IPV4
+from cluster.machinery.isolation import Problem
+from cluster.machinery.meta import Object
 from cluster.netfilter import command, families
-from cluster.netfilter.families import Family
-from cluster.netfilter.objects import Objects
-from cluster.netfilter.table import Table
 from cluster.proxy.modes import nftables
-from cluster.proxy.policies import rules
 from cluster.proxy.policies.pods import Pod, Pods, seen
+from cluster.proxy.policies.table import PolicyTable
+from cluster.proxy.service_checks import NOT_PROGRAMMED
 
 log = logging.getLogger(__name__)
 
 _QUIET_S, _RETRY_S, _LOOK_S = 0.02, 5.0, 30.0
+_KIND = {"kind": "NetworkPolicy", "apiVersion": "networking.k8s.io/v1"}
 _MESSAGE = (
     "no traffic is refused: this cluster does not enforce network policies. One that is started by "
     "`raykube up --proxy-mode nftables` does, where its nodes are root's"
@@ -53,7 +56,6 @@ class NetworkPolicies:
     def __init__(self) -> None:
         self._changed = asyncio.Event()
         self._tasks = Tasks()
-        self._in_force: dict[Family, Objects] = {}
         self._problem = ""
 
     async def start(self, seams: Seams, config: Config) -> None:
@@ -61,19 +63,20 @@ class NetworkPolicies:
         settings = read(NetworkPoliciesSettings, config)
         self._node = settings.node_name
         self._tables = {
-            family: Table(settings.table, rules.content(family), command.change, family)
+            family: PolicyTable(settings.table, self._node, family, seams.clock.now)
             for family in families.ALL
             if family.name in settings.families
         }
         client = ClientConfig.from_dict(settings.client)
         self._client = Client(client, seams, f"network-policies/{self._node}")
         self._events = EventRecorder(self._client, seams, "network-policies", self._node)
+        self._events.start()
+        self._problems = ProblemEvents(self._events)
         self._policies = Informer(self._client, "networkpolicies.networking.k8s.io")
         self._pods = Informer(self._client, "pods")
         self._namespaces = Informer(self._client, "namespaces", metadata_only=True)
         lacking = settings.table and await asyncio.to_thread(nftables.why_not)
         if not settings.table or lacking:
-            self._events.start()
             self._policies.subscribe(self._tell)
         else:
             self._policies.subscribe(lambda *_: self._changed.set())
@@ -84,8 +87,7 @@ class NetworkPolicies:
 
     def _tell(self, kind: str, _old: Any, new: Any) -> None:
         if kind == "add":
-            subject = {"kind": "NetworkPolicy", "apiVersion": "networking.k8s.io/v1"} | new
-            self._events.event(subject, "Warning", "NotEnforced", _MESSAGE)
+            self._events.event(_KIND | new, "Warning", "NotEnforced", _MESSAGE)
 
     def _on_pod(self, _kind: str, old: Any, new: Any) -> None:
         """Most of their changes are none to policies."""
@@ -115,21 +117,25 @@ class NetworkPolicies:
                 await self._seams.clock.sleep(_QUIET_S)  # changes come in bursts
 
     async def _apply(self) -> None:
-        try:
-            for family in self._tables:
-                await self._change(family)
-        except OSError as error:
-            self._problem = f"network policies are as they were: {error}"
-            log.warning(self._problem)
-        else:
-            self._problem = ""
+        policies, failure = self._policies.list(), ""
+        closed: dict[str, str] = {}
+        for family, table in self._tables.items():
+            pods = Pods(self._pods.list(), self._namespaces.list(), family.name)
+            try:
+                closed |= await table.apply(policies, pods)
+            except OSError as error:
+                failure = f"failed to update the {family.name} network policy rules: {error}"
+                log.warning(failure)
+        self._problem = failure
+        by_key = {meta.key(each): each for each in policies}
+        self._problems.replace("policies", [self._closed(by_key[k], closed[k]) for k in closed])
 
-    async def _change(self, family: Family) -> None:
-        pods = Pods(self._pods.list(), self._namespaces.list(), family.name)
-        wanted = rules.build(self._policies.list(), pods, self._node, family)
-        before = self._in_force.get(family, Objects())
-        await self._tables[family].change(before, wanted, lambda: wanted)
-        self._in_force[family] = wanted
+    def _closed(self, policy: Object, error: str) -> Problem:
+        message = (
+            f"node {self._node} failed to program the policy, so it allows no traffic and its pods "
+            f"stay isolated; simplify or split the policy. Cause: {error}"
+        )
+        return Problem(_KIND | policy, NOT_PROGRAMMED, message)
 
     async def stop(self) -> None:
         """What is in force stays so: pods outlive their node's actor."""

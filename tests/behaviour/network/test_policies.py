@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import socket
+import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -16,10 +17,8 @@ from patience import seconds
 from cluster.kubelet.network import availability
 from cluster.netfilter import command, families
 from cluster.netfilter.families import Family
-from cluster.netfilter.objects import Objects
-from cluster.netfilter.table import Table
-from cluster.proxy.policies import rules
 from cluster.proxy.policies.pods import Pods
+from cluster.proxy.policies.table import PolicyTable
 
 WHY_NOT = availability.why_not() or ("" if command.has_nft() else "nftables is not installed")
 pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
@@ -42,13 +41,10 @@ class Policies:
             _pod("client", self.client, "default", 8080),
             _pod("other", self.other, "elsewhere", 8080),
         ]
-        self._tables = {
-            node: Table(
-                f"raykube-lab-{node}-policies", rules.content(family), command.change, family
-            )
+        self._tables = [
+            PolicyTable(f"raykube-lab-{node}-policies", node, family, time.monotonic)
             for node in NODES
-        }
-        self._in_force = dict.fromkeys(NODES, Objects())
+        ]
 
     def apply(self, *specs: Object) -> None:
         """In place of those before. They are in the namespace `default`."""
@@ -61,10 +57,8 @@ class Policies:
             for name in ("default", "elsewhere")
         ]
         pods = Pods(self._pods, spaces, self._family.name)
-        for node, table in self._tables.items():
-            wanted = rules.build(policies, pods, node, self._family)
-            self.lab.run(table.change(self._in_force[node], wanted, partial(_same, wanted)))
-            self._in_force[node] = wanted
+        for table in self._tables:
+            assert self.lab.run(table.apply(policies, pods)) == {}
 
     def who_reaches(self, address: str, port: int = 8080, protocol: str = "TCP") -> set[str]:
         places = {"client": self.client, "other": self.other, "machine": "machine"}
@@ -78,10 +72,6 @@ class Policies:
             if error.errno != errno.EHOSTUNREACH:
                 raise
             return False
-
-
-def _same(wanted: Objects) -> Objects:
-    return wanted
 
 
 def _pod(name: str, ip: str, namespace: str, port: int) -> Object:

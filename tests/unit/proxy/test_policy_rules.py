@@ -61,10 +61,11 @@ def test_each_ip_family_has_rules_of_its_own() -> None:
     found = rules.build(wanted, seen_ipv6, "n1", families.V6)
     assert found.elements == {
         ("ingress-pods", "fd00::2"): "goto ingress-fd00__2",
-        ("ingress/ns/p/0/0", "fd00::2 . 2"): "",
+        ("ingress/ns/p/0/tcp", "fd00::2 . 2"): "",
     }
     assert found.chains["ingress/ns/p"] == (
-        "ip6 saddr 2001:db8::/32 meta l4proto tcp ip6 daddr . th dport @ingress/ns/p/0/0 accept",
+        "ip6 saddr 2001:db8::-2001:db8:ffff:ffff:ffff:ffff:ffff:ffff "
+        "meta l4proto tcp ip6 daddr . th dport @ingress/ns/p/0/tcp accept",
     )
 
 
@@ -73,7 +74,7 @@ def test_blocks_leave_out_their_exceptions_and_ipv6() -> None:
     peers = [{"ipBlock": block}, {"ipBlock": {"cidr": "2001:db8::/32"}}]
     found = rules.build([policy(ingress=[{"from": peers}])], PODS, "n1")
     assert found.chains["ingress/ns/p"] == (
-        "ip saddr 10.0.0.0/8 ip saddr != 10.1.0.0/16 ip saddr != 10.1.2.0/24 accept",
+        "ip saddr { 10.0.0.0-10.0.255.255, 10.2.0.0-10.255.255.255 } accept",
     )
     only_ipv6 = [{"from": [{"ipBlock": {"cidr": "2001:db8::/32"}}]}]
     assert rules.build([policy(ingress=only_ipv6)], PODS, "n1").chains["ingress/ns/p"] == ()
@@ -82,11 +83,13 @@ def test_blocks_leave_out_their_exceptions_and_ipv6() -> None:
 def test_a_named_port_is_that_of_the_pod_which_is_spoken_to() -> None:
     ports = [{"port": "http", "protocol": "TCP"}]
     inward = rules.build([policy(ingress=[{"ports": ports}])], PODS, "n1")
-    assert ("ingress/ns/p/0/0", "10.1.1.2 . 2") in inward.elements
+    assert ("ingress/ns/p/0/tcp", "10.1.1.2 . 2") in inward.elements
     peers = [{"podSelector": {"matchLabels": {"app": "b"}}}]
     spec = {"policyTypes": ["Egress"], "egress": [{"to": peers, "ports": ports}]}
     outward = rules.build([policy(**spec)], PODS, "n1")
-    assert [key for name, key in outward.elements if name == "egress/ns/p/0/0"] == ["10.1.1.3 . 3"]
+    assert [key for name, key in outward.elements if name == "egress/ns/p/0/tcp"] == [
+        "10.1.1.3 . 3"
+    ]
 
 
 def test_pods_without_an_address_of_their_own_are_not_seen() -> None:
