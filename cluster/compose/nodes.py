@@ -141,6 +141,7 @@ def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[Comp
         "client": client,
         "beside": [*_beside(builder, node)],
         "at_node": cluster.cloud_provider != "ray" or bool(cluster.load_balancer_pool),
+        "sees_clients": cluster.proxy_mode != "userspace",
     }
     return ComponentSpec("cluster.ingress.server:IngressProxy", config), files
 

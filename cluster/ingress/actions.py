@@ -2,10 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
+from cluster.ingress import passwords, patterns
 from cluster.ingress.quoting import template, token, word
-from cluster.ingress.routes import Action, HeaderChange, Redirect, Reply, Rewrite
+from cluster.ingress.routes import (
+    Action,
+    BasicAuth,
+    BodyLimit,
+    HeaderChange,
+    PatternRewrite,
+    Redirect,
+    RedirectTo,
+    Reply,
+    Rewrite,
+    SourceRanges,
+)
 
 
 def lines(action: Action) -> Iterator[str]:
@@ -20,11 +33,57 @@ def lines(action: Action) -> Iterator[str]:
             yield from _rewrite(action)
         case HeaderChange():
             yield _header(action)
+        case RedirectTo(code, location, keeps_path):
+            target = template(location, "%[pathq]" if keeps_path else "")
+            yield f"http-request redirect code {code} location {target}"
+        case PatternRewrite():
+            yield from _pattern_rewrite(action)
+        case SourceRanges():
+            yield from _source_ranges(action)
+        case BasicAuth():
+            yield from passwords.lines(action)
+        case BodyLimit(size_bytes):
+            too_large = f"{{ req.hdr_val(content-length) gt {size_bytes} }}"
+            yield f"http-request deny deny_status 413 if {too_large}"
+
+
+_RANGES_PER_LINE = 50
+"""HAProxy accepts at most 64 words in a line."""
+
+
+def _source_ranges(action: SourceRanges) -> Iterator[str]:
+    if not action.ranges:
+        yield from ["http-request deny"] if action.allow else []
+        return
+    name = "allowed" if action.allow else "denied"
+    for at in range(0, len(action.ranges), _RANGES_PER_LINE):
+        yield f"acl {name} src {' '.join(map(word, action.ranges[at : at + _RANGES_PER_LINE]))}"
+    yield f"http-request deny {'unless' if action.allow else 'if'} {name}"
+
+
+def _pattern_rewrite(action: PatternRewrite) -> Iterator[str]:
+    expression = patterns.matching(action.pattern)
+    yield f"http-request return status 414 if {{ path -m len gt {patterns.PATH_MAX} }}"
+    yield f"http-request return status 400 unless {{ path -m reg -- {expression} }}"
+    if not action.target:
+        return
+    # The target may have a query of its own. The request's query is appended to that query.
+    separator = "&" if "?" in action.target else "?"
+    target = re.sub(r"\$([1-9])", r"\\\1", "/" + action.target.removeprefix("/"))
+    yield "http-request set-var(txn.query) query"
+    yield "http-request set-pathq %[path]"
+    yield f"http-request replace-path {expression} {template(target)}"
+    if not action.target.startswith("/"):
+        yield "http-request set-path %[path,bytes(1)] if { path -m beg // }"
+    yield (
+        f"http-request set-pathq %[pathq]{separator}%[var(txn.query)]"
+        " if { var(txn.query) -m len gt 0 }"
+    )
 
 
 def _location(action: Redirect) -> str:
     """Without a port that goes without saying."""
-    scheme = action.scheme or "%[req.hdr(x-forwarded-proto)]"
+    scheme = token(action.scheme) if action.scheme else "%[req.hdr(x-forwarded-proto)]"
     port = f":{action.port}" if action.port not in (0, _USUAL.get(action.scheme)) else ""
     host = template(action.host) if action.host else "%[var(txn.host)]"
     return f"{scheme}://{host}{port}%[pathq]"

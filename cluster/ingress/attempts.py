@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from cluster.ingress import configuration
+from cluster.ingress import configuration, passwords
 from cluster.ingress.plan import Plan, inner_ports
 from cluster.ingress.registration import INGRESS
 from cluster.ingress.routes import Entry, ServicePort
@@ -16,8 +16,7 @@ from cluster.machinery import ip_families
 @dataclass(frozen=True)
 class Attempt:
     """`inner`: the ports where the node answers for the Services in front of it. `sockets`: for
-    each entry the addresses at which it is listened for. `refused`: certificates and sockets that
-    are left out."""
+    each entry the addresses at which it is listened for. `refused`: sockets that are left out."""
 
     plan: Plan
     inner: Mapping[Entry, int]
@@ -47,28 +46,24 @@ class Attempt:
         }
 
     def without(self, error: str) -> Attempt | None:
-        """What is left without the certificates and sockets that an error names; None if none."""
-        secrets = {each.secret for each in self.plan.certificates}
-        bad = {each for each in secrets if f"'{configuration.file_of(each)}'" in error}
+        """Return the attempt without the sockets that an error names, or None if it names none."""
         taken = {each for found in self.sockets.values() for each in found if f"[{each}]" in error}
-        if not bad and not taken:
+        if not taken:
             return None
-        plan = self.plan.without(bad)
         left = {
-            entry: tuple(each for each in self.sockets[entry] if each not in taken)
-            for entry in plan.open
+            entry: tuple(each for each in sockets if each not in taken)
+            for entry, sockets in self.sockets.items()
         }
-        refused = (*self.refused, *sorted(bad), *sorted(taken))
-        return replace(self, plan=plan, sockets=left, refused=refused)
+        return replace(self, sockets=left, refused=(*self.refused, *sorted(taken)))
 
     def text(self, places: Mapping[ServicePort, Places]) -> str:
         return configuration.text(self.plan, self.sockets, places, as_nobody=self.as_nobody)
 
     def files(self) -> dict[str, bytes]:
-        """Certificates and lists of them, by their names in the configuration."""
+        """Return the files that the configuration may name."""
         certificates = self.plan.certificates
         files = {configuration.file_of(each.secret): each.pem for each in certificates}
         for entry in {each.entry for each in certificates}:
             listed = configuration.certificate_list(certificates, entry)
             files[configuration.list_of(entry)] = listed.encode()
-        return files
+        return files | {passwords.SCRIPT_FILE: passwords.SCRIPT.encode()}

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cluster.ingress import patterns
 from cluster.ingress.quoting import token, word
 from cluster.ingress.routes import Match
 
+NORMALIZATION = (
+    "http-request set-var(txn.normal) path,url_dec,regsub(/+,/,g)",
+    "http-request set-var(txn.normal_slash) var(txn.normal),concat(/)",
+    "http-request set-var(txn.ambiguous) bool(1) if !{ var(txn.normal) -m found }"
+    " || { var(txn.normal_slash) -m sub /../ /./ }",
+)
+"""The lines that a frontend needs for matches that are `normalized` or `ambiguous`."""
+
 
 def of(match: Match) -> Iterator[str]:
-    """All have to be true. Raises Unfit for texts that cannot be compared."""
+    """Yield conditions that must all hold; a leading "!" negates one. Raises Unfit."""
     yield from _host(match)
     yield from _path(match)
     if match.method:
@@ -33,7 +42,15 @@ def _host(match: Match) -> Iterator[str]:
 
 def _path(match: Match) -> Iterator[str]:
     """Whole segments: /a is the beginning of /a/b and of /a, not of /ab."""
-    if match.exact:
-        yield f"path -m str -- {word(match.path)}"
+    whole = "var(txn.normal)" if match.normalized else "path"
+    with_slash = "var(txn.normal_slash)" if match.normalized else "var(txn.path)"
+    if match.ambiguous:
+        yield "var(txn.ambiguous) -m found"
+    elif match.pattern and patterns.is_literal(match.pattern):
+        yield f"{whole} -i -m beg -- {word(match.pattern)}"
+    elif match.pattern:
+        yield f"!{whole} -m reg -- {patterns.mismatching(match.pattern)}"
+    elif match.exact:
+        yield f"{whole} -m str -- {word(match.path)}"
     elif beginning := match.path.rstrip("/"):
-        yield f"var(txn.path) -m beg -- {word(f'{beginning}/')}"
+        yield f"{with_slash} -m beg -- {word(f'{beginning}/')}"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from cluster.ingress import actions, conditions, servers
+from cluster.ingress import actions, conditions, passwords, servers
 from cluster.ingress.plan import Plan
-from cluster.ingress.routes import Backend, Certificate, Entry, Reply, Route, ServicePort
+from cluster.ingress.routes import Backend, BasicAuth, Certificate, Entry, Reply, Route, ServicePort
 from cluster.ingress.servers import Places
 
 SOCKET = "admin.sock"
@@ -19,7 +19,7 @@ global
     hard-stop-after 10m
     noreuseport
     ssl-default-bind-options ssl-min-ver TLSv1.2
-{{user}}
+{{more}}
 defaults
     mode http
     balance random
@@ -28,8 +28,13 @@ defaults
     timeout connect 2s
     timeout client 60s
     timeout server 60s
-    timeout tunnel 1h
+    timeout tunnel {{tunnel_s}}s
 """
+_NAMES_PER_LINE = 200
+"""HAProxy limits a line of a certificate list to 2,048 words and 64 kB."""
+_TIMEOUT_MAX_S = 24 * 86_400
+"""HAProxy's timers are 31-bit milliseconds."""
+_TUNNEL_S = 3600
 _AS_NOBODY = "    uid 65534\n    gid 65534"
 _ABOUT_CLIENT = """\
 http-request set-var(txn.host) req.hdr(host),field(1,:),lower
@@ -47,10 +52,20 @@ def text(
     plan: Plan, sockets: Sockets, places: Mapping[ServicePort, Places], *, as_nobody: bool = False
 ) -> str:
     """`as_nobody`: HAProxy gives up its rights once it listens."""
-    parts = [_GENERAL.format(user=_AS_NOBODY if as_nobody else "")]
+    by_name = backends(plan)
+    done = (action for backend in by_name.values() for action in backend.actions)
+    logins = {passwords.list_name(each): each for each in done if isinstance(each, BasicAuth)}
+    more = [_AS_NOBODY] if as_nobody else []
+    if any(map(passwords.needs_script, logins.values())):
+        more.append(f"    lua-load {passwords.SCRIPT_FILE}")
+    parts = [_GENERAL.format(more="\n".join(more), tunnel_s=_TUNNEL_S)]
+    for name, auth in sorted(logins.items()):
+        parts += _section(f"userlist {name}", passwords.list_lines(auth))
     for entry in plan.open:
-        parts += _section(f"frontend {name_of(entry)}", _frontend(plan, entry, sockets[entry]))
-    for name, backend in sorted(backends(plan).items()):
+        parts += _section(
+            f"frontend {name_of(entry)}", _frontend(plan, entry, sockets.get(entry, ()))
+        )
+    for name, backend in sorted(by_name.items()):
         parts += _section(f"backend {name}", _backend(backend, places))
     return "\n".join(parts) + "\n"
 
@@ -71,18 +86,22 @@ def backend_name(backend: Backend) -> str:
     where = ":".join(map(str, backend.service)) if backend.service else "answer"
     if backend == Backend(backend.service):
         return where
-    return f"{where}:{hashlib.sha256(repr(backend).encode()).hexdigest()[:12]}"
+    return f"{where}:{hashlib.sha256(repr(backend).encode()).hexdigest()[:32]}"
 
 
 def certificate_list(certificates: Iterable[Certificate], entry: Entry) -> str:
     """HAProxy's list of the files for an entry, with the names that each is for."""
-    mine = [each for each in certificates if each.entry == entry]
-    return "".join(f"{file_of(each.secret)} {' '.join(each.names) or '!*'}\n" for each in mine)
+    return "".join(
+        f"{file_of(each.secret)} {' '.join(each.names[at : at + _NAMES_PER_LINE]) or '!*'}\n"
+        for each in certificates
+        if each.entry == entry
+        for at in range(0, len(each.names) or 1, _NAMES_PER_LINE)
+    )
 
 
 def file_of(secret: str) -> str:
-    """Relative to HAProxy's folder; neither part of a key can have a ':'."""
-    return f"certificates/{secret.replace('/', ':')}.pem"
+    """Return a path relative to HAProxy's directory. A Secret's key may be too long for a name."""
+    return f"certificates/{hashlib.sha256(secret.encode()).hexdigest()}.pem"
 
 
 def list_of(entry: Entry) -> str:
@@ -99,10 +118,12 @@ def _frontend(plan: Plan, entry: Entry, sockets: Sequence[str]) -> Iterator[str]
         yield f"bind {socket}{_tls(plan, entry) if secure else ''}"
     scheme = "https" if secure else "http"
     yield from _ABOUT_CLIENT.format(port=entry.port, scheme=scheme).splitlines()
+    routes = plan.routes_by_entry.get(entry, ())
+    if any(route.match.normalized or route.match.ambiguous for route in routes):
+        yield from conditions.NORMALIZATION
     known: dict[str, str] = {}
-    for route in plan.routes:
-        if route.entry == entry:
-            yield from _choice(route, known)
+    for route in routes:
+        yield from _choice(route, known)
     yield f"default_backend {backend_name(_NOWHERE)}"
 
 
@@ -118,8 +139,8 @@ def _choice(route: Route, known: dict[str, str]) -> Iterator[str]:
     for condition in conditions.of(route.match):
         if condition not in known:
             known[condition] = f"is-{len(known)}"
-            yield f"acl {known[condition]} {condition}"
-        names.append(known[condition])
+            yield f"acl {known[condition]} {condition.removeprefix('!')}"
+        names.append(("!" if condition.startswith("!") else "") + known[condition])
     left = sum(weight for weight, _ in route.backends)
     for weight, backend in route.backends:
         if weight:
@@ -133,6 +154,14 @@ def _backend(backend: Backend, places: Mapping[ServicePort, Places]) -> Iterator
     for action in backend.actions:
         yield from actions.lines(action)
     if backend.timeout_s:
-        yield f"timeout server {max(1, round(backend.timeout_s * 1000))}ms"
+        yield _timeout("server", backend.timeout_s)
+    if backend.timeout_s > _TUNNEL_S:
+        yield _timeout("tunnel", backend.timeout_s)
+    if backend.connect_timeout_s:
+        yield _timeout("connect", backend.connect_timeout_s)
     if backend.service is not None:
         yield from servers.lines(places[backend.service])
+
+
+def _timeout(name: str, timeout_s: float) -> str:
+    return f"timeout {name} {max(1, round(min(timeout_s, _TIMEOUT_MAX_S) * 1000))}ms"

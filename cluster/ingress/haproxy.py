@@ -19,6 +19,7 @@ PROGRAM = "haproxy"
 _START_S, _ANSWER_S = 30.0, 5.0
 _MARK = "RAYKUBE_MOUNTS"
 _CONFIGURATION, _CERTIFICATES = "haproxy.cfg", "certificates"
+_TRIAL = "trial.cfg"
 _NOBODY = 65534
 
 
@@ -44,6 +45,18 @@ class Haproxy:
         finally:
             shutil.rmtree(self._folder / _CERTIFICATES, ignore_errors=True)
 
+    async def check(self, text: str, certificates: Mapping[str, bytes]) -> str:
+        """Validate a configuration without affecting traffic. Return the error, or ""."""
+        try:
+            self._write(text, certificates, _TRIAL)
+            await self._start(["-c"], _TRIAL)
+        except Refused as error:
+            return str(error)
+        finally:
+            shutil.rmtree(self._folder / _CERTIFICATES, ignore_errors=True)
+            (self._folder / _TRIAL).unlink(missing_ok=True)
+        return ""
+
     async def process(self) -> int | None:
         """Its number; None if there is none. Raises OSError if it does not answer."""
         try:
@@ -67,18 +80,20 @@ class Haproxy:
                 os.kill(process, 15)
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    def _write(self, text: str, certificates: Mapping[str, bytes]) -> None:
+    def _write(
+        self, text: str, certificates: Mapping[str, bytes], file_name: str = _CONFIGURATION
+    ) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         shutil.rmtree(self._folder / _CERTIFICATES, ignore_errors=True)  # of a load that was killed
         (self._folder / _CERTIFICATES).mkdir(mode=0o700)
-        for name, content in {_CONFIGURATION: text.encode(), **certificates}.items():
+        for name, content in {file_name: text.encode(), **certificates}.items():
             with open(self._folder / name, "wb", opener=_private) as file:
                 file.write(content)
 
-    async def _start(self, succession: list[str]) -> None:
-        """Returns once the new process listens. Raises Refused, or TimeoutError."""
+    async def _start(self, options: list[str], file_name: str = _CONFIGURATION) -> None:
+        """Return when the new process listens, or its check has ended. Raises Refused."""
         process = await asyncio.create_subprocess_exec(
-            *(PROGRAM, "-D", "-C", str(self._folder), "-f", _CONFIGURATION, *succession),
+            *(PROGRAM, "-D", "-C", str(self._folder), "-f", file_name, *options),
             env={"PATH": os.environ.get("PATH", ""), _MARK: f"{self._folder}/"},
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.DEVNULL,
@@ -88,11 +103,14 @@ class Haproxy:
         try:
             async with asyncio.timeout(_START_S):
                 _, errors = await process.communicate()
+        except TimeoutError:
+            raise Refused(f"loading the configuration took more than {_START_S:.0f} s") from None
         finally:
             if process.returncode is None:
                 process.kill()
                 await process.wait()
-        if process.returncode:
+        # A check exits with 2 if the configuration is valid but has no listener.
+        if process.returncode and not ("-c" in options and process.returncode == 2):
             raise Refused("; ".join(_alerts(errors.decode(errors="replace"))) or "it did not start")
 
     async def _ask(self, command: str) -> str:

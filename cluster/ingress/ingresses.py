@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
 
-from cluster.ingress import checks
+from cluster.ingress import checks, nginx, patterns
 from cluster.ingress.quoting import Unfit
 from cluster.ingress.references import Known, Missing, key_pair, service_port
 from cluster.ingress.registration import INGRESS
 from cluster.ingress.routes import (
+    CHOICES_MAX,
     Backend,
     Certificate,
     Entry,
     Match,
+    Owner,
+    PatternRewrite,
     Problem,
     Redirect,
+    RedirectTo,
     Reply,
     Route,
+    closed,
 )
+from cluster.machinery import isolation
 from cluster.machinery.meta import Object
 
 HTTP, HTTPS = Entry(INGRESS, 80), Entry(INGRESS, 443)
@@ -31,6 +38,11 @@ NO_REDIRECT = "raykube.dev/ssl-redirect"
 _CLASS = "kubernetes.io/ingress.class"
 _DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 _TO_HTTPS = Backend(actions=(Redirect(308, "https"),))
+_AMBIGUOUS = Backend(actions=(Reply(400, "The path has dot segments or invalid encoding."),))
+NOT_SERVED = "NotServed"
+_PROBLEMS_MAX = 20
+_GUARD_BYTES_MAX = 2_000_000
+"""Each backend repeats the source ranges and users of its Ingress."""
 _UNAVAILABLE = Backend(actions=(Reply(503, "The Service of this address cannot be reached."),))
 
 
@@ -68,28 +80,66 @@ def class_object(name: str, *, default: bool) -> Object:
 
 
 def wanted(ingress: Object, known: Known) -> Wanted:
-    """Its routes at both ports, with its certificates."""
-    return _Reading(ingress, known).all()
+    """Translate an Ingress into routes and certificates. Never raises."""
+    try:
+        return _Reading(ingress, known).all()
+    except Exception as error:  # One unforeseen object must not stop the updates of all Ingresses.
+        message = f"failed to translate the Ingress: {error!r}; check its spec"
+        return Wanted(problems=[Problem(NOT_SERVED, message)])
 
 
 class _Reading:
     def __init__(self, ingress: Object, known: Known) -> None:
-        self._known, self._spec = known, ingress["spec"]
-        metadata = ingress["metadata"]
-        self._namespace: str = metadata["namespace"]
-        self._age = (metadata.get("creationTimestamp") or "", self._namespace, metadata["name"])
-        annotations = metadata.get("annotations") or {}
-        self._redirects = annotations.get(NO_REDIRECT) != "false"
+        self._ingress, self._known, self._spec = ingress, known, ingress["spec"]
+        self._namespace: str = ingress["metadata"]["namespace"]
+        self._age, self._owner = isolation.age(ingress), Owner.of("Ingress", ingress)
+        self._given = given = nginx.own(ingress)
+        switches = (
+            (ingress["metadata"].get("annotations") or {}).get(NO_REDIRECT),
+            given.get("ssl-redirect"),
+        )
+        self._redirects = "false" not in switches
+        self._always_redirects = nginx.is_true(given.get("force-ssl-redirect"))
+        tls = self._spec.get("tls") or ()
+        self._secure_hosts = {host for each in tls for host in each.get("hosts") or ("",)}
+        self._options, self._is_closed = nginx.Options(), False
         self._found = Wanted()
 
     def all(self) -> Wanted:
+        rules = [*self._rules()]
+        if (size := len(rules) + len(self._spec.get("tls") or ())) > CHOICES_MAX // 2:
+            limit = f"it has {size} paths and TLS entries (limit: {CHOICES_MAX // 2})"
+            self._problem(NOT_SERVED, f"the Ingress is not served: {limit}; split it")
+            return self._found
+        self._read_annotations(rules)
+        hosts = [*dict.fromkeys(match.host for match, _ in rules)]
         for entry in self._spec.get("tls") or ():
-            self._certify(entry)
-        for match, backend in self._rules():
-            self._add(match, self._backend(backend))
+            self._certify(entry, hosts)
+        for host in hosts:
+            self._add_for_host(host)
+        for match, backend in rules:
+            self._add_rule(match, self._backend(backend))
         if backend := self._spec.get("defaultBackend"):
-            self._add(Match(), self._backend(backend), last=True)
+            self._add(Match(), self._annotated(self._backend(backend)), last=True)
         return self._found
+
+    @property
+    def _is_guarded(self) -> bool:
+        return self._is_closed or bool(self._options.guards)
+
+    def _read_annotations(self, rules: list[tuple[Match, Object]]) -> None:
+        try:
+            options = nginx.read(self._ingress, self._known)
+            backends = {(options.use_regex and match.path, repr(each)) for match, each in rules}
+            if len(backends) * len(repr(options.guards)) > _GUARD_BYTES_MAX:
+                raise Unfit("too many paths share this many source ranges and users; use fewer")
+            self._options = options
+        except Unfit as error:
+            self._is_closed = True
+            self._problem(NOT_SERVED, f"the Ingress responds with 503: {error}")
+        else:
+            if names := nginx.ignored(self._given):
+                self._problem("AnnotationIgnored", f"not implemented: {', '.join(names)}")
 
     def _rules(self) -> Iterator[tuple[Match, Object]]:
         for rule in self._spec.get("rules") or ():
@@ -98,17 +148,25 @@ class _Reading:
                 match = Match(rule.get("host") or "", entry.get("path") or "/", exact)
                 yield match, entry["backend"]
 
-    def _certify(self, entry: Object) -> None:
-        """Clients that ask for one of the hosts get it; without hosts, for one of its own names."""
+    def _certify(self, entry: Object, routed: Iterable[str]) -> None:
+        """Claim the entry's hosts, or the certificate's own names if the entry has no hosts.
+
+        Routed hosts that a wildcard covers are claimed by name too. Otherwise a younger Ingress
+        could take them with an exact name.
+        """
         secret = f"{self._namespace}/{entry.get('secretName') or ''}"
         hosts = tuple(host.lower() for host in entry.get("hosts") or ())
         try:
             pem, names = key_pair(self._known.secrets, secret)
         except Missing as error:
-            self._problem("TLSNotServed", f"{', '.join(hosts) or 'TLS'}: {error}")
+            self._problem("TLSNotServed", f"{', '.join(hosts[:3]) or 'TLS'}: {error}")
             return
-        default = not hosts
-        found = Certificate(HTTPS, secret, hosts or names, pem, default, self._age)
+        names = hosts or names
+        wildcards = {name for name in names if name.startswith("*.")}
+        covered = [host for host in routed if _wildcard(host) in wildcards] if wildcards else []
+        found = Certificate(
+            HTTPS, secret, (*names, *covered), pem, not hosts, self._age, self._owner
+        )
         self._found.certificates.append(found)
 
     def _backend(self, backend: Object) -> Backend:
@@ -127,28 +185,59 @@ class _Reading:
             return _UNAVAILABLE
         return Backend(found)
 
+    def _annotated(self, backend: Backend, *rewrites: PatternRewrite) -> Backend:
+        options = self._options
+        done = (*options.guards, *options.actions, *rewrites, *backend.actions)
+        return Backend(backend.service, done, options.timeout_s, options.connect_timeout_s)
+
+    def _add_for_host(self, host: str) -> None:
+        if self._is_guarded:
+            self._add(Match(host, ambiguous=True), _AMBIGUOUS)
+        if root := self._options.app_root:
+            self._add(Match(host, exact=True), Backend(actions=(RedirectTo(302, root),)))
+
+    def _add_rule(self, match: Match, backend: Backend) -> None:
+        if not nginx.uses_regex(self._given):
+            self._add(match, self._annotated(backend))
+            return
+        pattern = re.escape(match.path) if match.exact else match.path
+        match = match if match.exact else replace(match, pattern=pattern)
+        try:
+            patterns.validate(pattern)
+        except Unfit as error:
+            self._problem("PathNotServed", f"{match.host}{match.path[:200]}: {error}")
+            if self._is_guarded:
+                self._add(replace(match, pattern=patterns.literal_prefix(pattern)), _UNAVAILABLE)
+            return
+        rewrite = PatternRewrite(pattern, self._options.rewrite_target)
+        self._add(match, self._annotated(backend, rewrite))
+
     def _add(self, match: Match, backend: Backend, *, last: bool = False) -> None:
         secure = self._is_secure(match.host)
-        plain = _TO_HTTPS if secure and self._redirects else backend
-        routes = [Route(HTTP, match, ((1, plain),), self._age, last)]
-        if secure or (self._spec.get("tls") and not match.host):
-            routes.append(Route(HTTPS, match, ((1, backend),), self._age, last))
+        route = Route(HTTP, match, ((1, backend),), self._age, last, self._owner)
         try:
-            checks.check(routes[0])
+            checks.check(route)
         except Unfit as error:
-            self._problem("PathNotServed", f"{match.host}{match.path}: {error}")
+            self._problem("PathNotServed", f"{match.host}{match.path[:200]}: {error}")
             return
-        self._found.routes += routes
+        redirects = self._always_redirects or (secure and self._redirects)
+        routes = [replace(route, backends=((1, _TO_HTTPS),)) if redirects else route]
+        if secure or (self._spec.get("tls") and not match.host):
+            routes.append(replace(route, entry=HTTPS))
+        if self._is_guarded and not match.ambiguous:
+            # Pods decode paths, so /%61dmin and //admin need the same protection as /admin.
+            routes += [replace(each, match=replace(match, normalized=True)) for each in routes]
+        self._found.routes += map(closed, routes) if self._is_closed else routes
 
     def _is_secure(self, host: str) -> bool:
-        return any(_covers(entry.get("hosts") or (), host) for entry in self._spec.get("tls") or ())
+        """A TLS entry without hosts covers every host: browsers check the certificate's names."""
+        return not self._secure_hosts.isdisjoint(("", host, _wildcard(host)))
 
     def _problem(self, reason: str, message: str) -> None:
-        problem = Problem(reason, message)
-        if problem not in self._found.problems:
-            self._found.problems.append(problem)
+        problem, problems = Problem(reason, message), self._found.problems
+        if problem not in problems and len(problems) < _PROBLEMS_MAX:
+            problems.append(problem)
 
 
-def _covers(hosts: Sequence[str], host: str) -> bool:
-    """No hosts: the certificate's names decide, which browsers check themselves."""
-    return not hosts or host in hosts or f"*.{host.partition('.')[2]}" in hosts
+def _wildcard(host: str) -> str:
+    return f"*.{host.partition('.')[2]}"

@@ -13,6 +13,8 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
+    NoEncryption,
+    PrivateFormat,
     PublicFormat,
     load_pem_private_key,
 )
@@ -23,6 +25,8 @@ from cluster.machinery.endpoints import Backend as Endpoint
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
 
+_KEY_BITS_MAX = 8192
+"""Handshakes with larger keys would delay the requests of other tenants."""
 TLS_TYPE = "kubernetes.io/tls"
 """Of the Secrets that are looked at."""
 
@@ -39,6 +43,10 @@ class Known:
 
     services: Objects
     secrets: Objects
+    passwords: Objects | None = None
+    """The Secrets for basic authentication, if `secrets` has only certificates."""
+    sees_clients: bool = True
+    """Whether connections reach HAProxy from the client's own address."""
 
 
 class Missing(LookupError):
@@ -62,10 +70,12 @@ def endpoints_of(service: Object | None, port: int, slices: Iterable[Object]) ->
     """Those that get requests. A pod with two addresses is one endpoint, at its Service's primary
     IP family."""
     spec = (service or {}).get("spec", {})
-    wanted = next((each for each in spec.get("ports") or () if each["port"] == port), None)
+    tcp = (each for each in spec.get("ports") or () if each.get("protocol", "TCP") == "TCP")
+    wanted = next((each for each in tcp if each["port"] == port), None)
     by_family: dict[str, list[Object]] = {family: [] for family in spec.get("ipFamilies") or ()}
     for each in slices if wanted else ():
-        by_family.setdefault(each.get("addressType", IPV4), []).append(each)
+        if each.get("addressType") != "FQDN":
+            by_family.setdefault(each.get("addressType", IPV4), []).append(each)
     found = (endpoints.choose(endpoints.of_port(wanted or {}, s)) for s in by_family.values())
     return list(next(filter(None, found), ()))
 
@@ -78,8 +88,8 @@ def key_pair(secrets: Objects, key: str) -> tuple[bytes, tuple[str, ...]]:
     data = secret.get("data") or {}
     try:
         certificate, private = (_decoded(data, name) for name in ("tls.crt", "tls.key"))
-        return certificate + b"\n" + private, _names(certificate, private)
-    except ValueError as error:
+        return _parsed(certificate, private)
+    except Exception as error:  # The library has several unrelated types for malformed input.
         raise Missing(f"Secret {key} cannot be used: {error}") from None
 
 
@@ -91,20 +101,25 @@ def _decoded(data: Object, name: str) -> bytes:
 
 
 @lru_cache(maxsize=1024)
-def _names(certificate: bytes, private: bytes) -> tuple[str, ...]:
-    """Raises ValueError if they do not belong together."""
+def _parsed(certificate: bytes, private: bytes) -> tuple[bytes, tuple[str, ...]]:
+    """Return the PEM file and the names. The file is encoded again, without any other blocks."""
     try:
-        first = x509.load_pem_x509_certificates(certificate)[0]
+        chain = x509.load_pem_x509_certificates(certificate)
     except ValueError:
         raise ValueError("tls.crt is no certificate in PEM form") from None
     try:
-        key = load_pem_private_key(private, None).public_key()
+        # Validating a huge RSA key would block the event loop for minutes.
+        key = load_pem_private_key(private, None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise ValueError("tls.key is no private key in PEM form, or one with a password") from None
     form = Encoding.DER, PublicFormat.SubjectPublicKeyInfo
-    if key.public_bytes(*form) != first.public_key().public_bytes(*form):
+    if key.public_key().public_bytes(*form) != chain[0].public_key().public_bytes(*form):
         raise ValueError("tls.key is not the key of tls.crt")
-    return _alternative_names(first)
+    if getattr(key, "key_size", 0) > _KEY_BITS_MAX:
+        raise ValueError(f"tls.key has more than {_KEY_BITS_MAX} bits; use a smaller key")
+    blocks = [each.public_bytes(Encoding.PEM) for each in chain]
+    blocks.append(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    return b"".join(blocks), _alternative_names(chain[0])
 
 
 def _alternative_names(certificate: x509.Certificate) -> tuple[str, ...]:

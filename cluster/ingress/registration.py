@@ -114,7 +114,9 @@ def node_of(piece: Object) -> str:
 
 
 def is_node_slice(piece: Object) -> bool:
-    return (piece["metadata"].get("labels") or {}).get(_MANAGED_BY) == _MANAGER
+    """Tenants can put the same label on their own slices, so the namespace counts too."""
+    labels = piece["metadata"].get("labels") or {}
+    return meta.namespace(piece) == NAMESPACE and labels.get(_MANAGED_BY) == _MANAGER
 
 
 def index(piece: Object) -> list[str]:

@@ -3,10 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from cluster.ingress import patterns
 from cluster.ingress.quoting import is_host
+from cluster.machinery.meta import Object
+
+CHOICES_MAX = 10_000
+"""Combinations of listener, host, match and backend in one Ingress or HTTPRoute."""
+
+
+class Owner(NamedTuple):
+    """The Ingress, Gateway or HTTPRoute that a route or certificate comes from."""
+
+    kind: str = ""
+    namespace: str = ""
+    name: str = ""
+
+    @classmethod
+    def of(cls, kind: str, obj: Object) -> Owner:
+        return cls(kind, obj["metadata"]["namespace"], obj["metadata"]["name"])
 
 
 class Entry(NamedTuple):
@@ -39,6 +56,12 @@ class Match:
     method: str = ""
     headers: tuple[tuple[str, str], ...] = ()
     parameters: tuple[tuple[str, str], ...] = ()
+    pattern: str = ""
+    """A regular expression that replaces the comparison with `path`."""
+    normalized: bool = False
+    """Whether the path is compared after percent-decoding and merging slashes."""
+    ambiguous: bool = False
+    """Whether only paths with dot segments or invalid percent-encoding match."""
 
 
 @dataclass(frozen=True)
@@ -80,7 +103,48 @@ class HeaderChange:
     """Whether it is one of the answer."""
 
 
-Action = Reply | Redirect | Rewrite | HeaderChange
+@dataclass(frozen=True)
+class RedirectTo:
+    """Redirects to a fixed location, followed by the request's path and query if `keeps_path`."""
+
+    code: int
+    location: str
+    keeps_path: bool = False
+
+
+@dataclass(frozen=True)
+class PatternRewrite:
+    """Rejects a path that does not match. Replaces the path with `target` if there is one."""
+
+    pattern: str
+    target: str = ""
+
+
+@dataclass(frozen=True)
+class SourceRanges:
+    """Allows only, or denies, the clients in these ranges."""
+
+    ranges: tuple[str, ...]
+    allow: bool
+
+
+@dataclass(frozen=True)
+class BasicAuth:
+    """`users`: names with their password hashes."""
+
+    realm: str
+    users: tuple[tuple[str, str], ...]
+
+
+@dataclass(frozen=True)
+class BodyLimit:
+    size_bytes: int
+
+
+Action = (
+    Reply | Redirect | RedirectTo | Rewrite | PatternRewrite | HeaderChange | SourceRanges
+    | BasicAuth | BodyLimit
+)  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -91,6 +155,7 @@ class Backend:
     actions: tuple[Action, ...] = ()
     timeout_s: float = 0.0
     """How long the Service may take; 0: as usual."""
+    connect_timeout_s: float = 0.0
 
 
 @dataclass(frozen=True)
@@ -103,6 +168,7 @@ class Route:
     backends: tuple[tuple[int, Backend], ...]
     age: tuple[str, ...] = ()
     last: bool = False
+    owner: Owner = field(default_factory=Owner)
 
 
 @dataclass(frozen=True)
@@ -117,6 +183,7 @@ class Certificate:
     default: bool = False
     """Whether clients that name no host, or one that nobody has, get it too."""
     age: tuple[str, ...] = ()
+    owner: Owner = field(default_factory=Owner)
 
 
 @dataclass(frozen=True)
@@ -125,6 +192,15 @@ class Problem:
 
     reason: str
     message: str
+
+
+_CLOSED = Backend(actions=(Reply(503, "This route is not served. See the events of its object."),))
+
+
+def closed(route: Route) -> Route:
+    """Return a route that responds with 503 to at least the same requests."""
+    pattern = route.match.pattern and patterns.literal_prefix(route.match.pattern)
+    return replace(route, match=replace(route.match, pattern=pattern), backends=((1, _CLOSED),))
 
 
 def ordered(routes: Iterable[Route]) -> list[Route]:
@@ -139,19 +215,17 @@ def _rank(route: Route) -> tuple[object, ...]:
     path = match.path.rstrip("/") if not match.exact else match.path
     host = (match.host.startswith("*") or not match.host, -len(match.host))
     rest = (not match.method, -len(match.headers), -len(match.parameters))
-    return route.last, host, -len(path), not match.exact, rest, route.age
+    return route.last, host, not match.ambiguous, -len(path), not match.exact, rest, route.age
 
 
 def certificates_in_order(found: Iterable[Certificate]) -> list[Certificate]:
-    """Each name is that of the oldest that claims it; the default one comes first."""
+    """Give each name to the oldest object that claims it. The default certificate comes first."""
     taken: set[tuple[Entry, str]] = set()
     kept = []
-    for each in sorted(found, key=lambda one: (one.entry, not one.default, one.age)):
-        names = filter(is_host, each.names)
+    for each in sorted(found, key=lambda one: (one.age, not one.default)):
+        names = dict.fromkeys(filter(is_host, each.names))
         free = tuple(name for name in names if (each.entry, name) not in taken)
         taken.update((each.entry, name) for name in free)
         if free or each.default:
-            kept.append(
-                Certificate(each.entry, each.secret, free, each.pem, each.default, each.age)
-            )
-    return kept
+            kept.append(replace(each, names=free))
+    return sorted(kept, key=lambda one: (one.entry, not one.default))

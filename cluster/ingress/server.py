@@ -14,15 +14,19 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, ClientError, EventRecorder
+from cluster.client.problem_events import ProblemEvents
 from cluster.ingress import configuration, haproxy, registration, servers
 from cluster.ingress.attempts import Attempt
 from cluster.ingress.haproxy import Haproxy, Refused
+from cluster.ingress.ingresses import NOT_SERVED
 from cluster.ingress.plan import Plan
 from cluster.ingress.registration import entries
+from cluster.ingress.rejections import RejectedObjects
 from cluster.ingress.routes import ServicePort
 from cluster.ingress.servers import Places
 from cluster.ingress.sources import Sources
 from cluster.machinery import ip_families
+from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -34,6 +38,10 @@ _LOOK_S = 10.0
 """Without a change: HAProxy may have been installed, or have ended."""
 _AGAIN_S = 300.0
 """Until what HAProxy has refused is tried again."""
+_SEARCHES_MAX = 3
+"""Per change. An object that HAProxy rejects even with 503 responses takes two searches."""
+_COMMANDS_MAX = 2000
+"""More runtime commands than this take longer than a reload."""
 _NOT_INSTALLED = "HAProxy is not installed on node {}: apt install haproxy"
 
 
@@ -51,6 +59,8 @@ class IngressProxySettings:
     """The names of all nodes on its machine."""
     at_node: bool = True
     """Whether the node's address answers at ports 80 and 443 too; not where load balancers do."""
+    sees_clients: bool = True
+    """Whether the Service proxy preserves client addresses. Source ranges depend on it."""
 
 
 @dataclass(frozen=True)
@@ -73,10 +83,11 @@ class IngressProxy:
         self._loaded: _Loaded | None = None
         self._failed: object = None
         """What HAProxy has refused as a whole."""
+        self._is_rejected = False
+        """Whether the last load failed for a reason that has not been searched for."""
         self._refusal = ""
         self._registered: dict[str, Object] = {}
         self._problem = ""
-        self._told: set[tuple[str, str]] = set()
 
     async def start(self, seams: Seams, config: Config) -> None:
         self._seams, self._tasks = seams, Tasks(seams.clock)
@@ -86,7 +97,11 @@ class IngressProxy:
         self._client, self._haproxy = client, Haproxy(self._settings.folder)
         self._events = EventRecorder(client, seams, "ingress", self._settings.node_name)
         self._events.start()
-        self._sources = Sources(client, self._changed.set)
+        self._sources = Sources(client, self._changed.set, sees_clients=self._settings.sees_clients)
+        self._problems, self._rejected = (
+            ProblemEvents(self._events),
+            RejectedObjects(seams.clock.now),
+        )
         self._tasks.keep("ingress proxy", self._run)
 
     async def _run(self) -> None:
@@ -122,7 +137,12 @@ class IngressProxy:
         elif not haproxy.is_installed():
             self._problem = _NOT_INSTALLED.format(self._settings.node_name)
         else:
-            await self._serve(plan)
+            await self._serve(self._rejected.leave_out(plan))
+            for _ in range(_SEARCHES_MAX):
+                if not self._is_rejected or not await self._rejected.find(plan, self._check):
+                    break
+                await self._serve(self._rejected.leave_out(plan))
+            self._is_rejected = False
             await self._register()
             self._problem = self._refusal
         self._tell()
@@ -130,12 +150,22 @@ class IngressProxy:
     async def _serve(self, plan: Plan) -> None:
         """A reload only for what HAProxy cannot be told otherwise."""
         known = self._loaded.places if self._loaded else {}
-        places = servers.all_placed(known, await self._sources.endpoints(plan.services))
+        found = servers.within_limit(await self._sources.endpoints(plan.services), plan.services)
+        places = servers.all_placed(known, found)
+        self._is_rejected = False
         wanted = plan, servers.emptied(places)
         if self._loaded and self._loaded.wanted == wanted and await self._follow(places):
             self._loaded = replace(self._loaded, places=places)
+            self._refusal = self._refusal if self._loaded.attempt.refused else ""
         elif wanted != self._failed:
             await self._load(wanted, await self._attempt(plan), places)
+
+    async def _check(self, plan: Plan) -> str:
+        attempt = await self._attempt(plan)
+        found = servers.within_limit(await self._sources.endpoints(plan.services), plan.services)
+        return await self._haproxy.check(
+            attempt.text(servers.all_placed({}, found)), attempt.files()
+        )
 
     async def _attempt(self, plan: Plan) -> Attempt:
         """The inner ports stay as other nodes know them."""
@@ -151,10 +181,16 @@ class IngressProxy:
         """Tell HAProxy of other endpoints. False if it has to be loaded anew."""
         assert self._loaded is not None
         before = self._loaded.places
+        commands = [
+            command
+            for name, backend in configuration.backends(self._loaded.attempt.plan).items()
+            if (port := backend.service) and before[port] != places[port]
+            for command in servers.changes(name, before[port], places[port])
+        ]
+        if len(commands) > _COMMANDS_MAX:
+            return False
         try:
-            for name, backend in configuration.backends(self._loaded.attempt.plan).items():
-                if port := backend.service:
-                    await self._haproxy.tell(servers.changes(name, before[port], places[port]))
+            await self._haproxy.tell(commands)
             return await self._haproxy.process() is not None
         except (Refused, OSError) as error:
             log.warning("HAProxy is loaded anew: %s", error)
@@ -172,7 +208,7 @@ class IngressProxy:
                 self._refusal = f"HAProxy on node {self._settings.node_name}: {error}"
                 log.warning(self._refusal)
                 if (less := attempt.without(str(error))) is None:
-                    self._failed = wanted
+                    self._failed, self._is_rejected = wanted, True
                     return
                 attempt = less
             else:
@@ -180,12 +216,16 @@ class IngressProxy:
                 return
 
     def _tell(self) -> None:
-        """Each of those that it is about, once."""
-        about = {each["metadata"]["uid"]: each for each in self._sources.served}
-        told = {(uid, self._problem) for uid in about} if self._problem else set()
-        for uid, problem in told - self._told:
-            self._events.event(about[uid], "Warning", "NotServed", problem)
-        self._told = told
+        """Record events. A failure that no single object causes is reported on all objects."""
+        sources, node = self._sources, self._settings.node_name
+        problems = [*sources.problems]
+        for owner, error in self._rejected.errors.items():
+            if owner in sources.owners:
+                message = f"HAProxy on node {node} rejects this {owner.kind}; change it. {error}"
+                problems.append(Problem(sources.owners[owner], NOT_SERVED, message))
+        if self._problem:
+            problems += [Problem(each, NOT_SERVED, self._problem) for each in sources.served]
+        self._problems.replace("plan", problems)
 
     async def _register(self) -> None:
         """With each Service in front, once there is one, and again if somebody has deleted it."""

@@ -2,26 +2,45 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from cluster.ingress.routes import ServicePort
+from cluster.machinery import isolation
 from cluster.machinery.endpoints import Backend as Endpoint
 from cluster.machinery.ip_families import host_port
 
 Places = tuple[Endpoint | None, ...]
 """The servers of a Service's port, some of them free."""
 _FEWEST = 4
+SERVERS_MAX = 20_000
+"""Per namespace. Each backend has its own copy of its Service's endpoints."""
 
 
 def placed(known: Places, wanted: Sequence[Endpoint]) -> Places:
     """Each endpoint stays where it is; there are more places when they are needed."""
-    new = iter([each for each in wanted if each not in known])
-    kept = [each if each in wanted else next(new, None) for each in known]
+    before, after = set(known), set(wanted)
+    new = iter([each for each in wanted if each not in before])
+    kept = [each if each in after else next(new, None) for each in known]
     kept += new
     size = max(_FEWEST, len(known))
     while size < len(kept):
         size *= 2
     return (*kept, *[None] * (size - len(kept)))
+
+
+def within_limit(
+    found: Mapping[ServicePort, Sequence[Endpoint]], backends: Mapping[ServicePort, int]
+) -> dict[ServicePort, Sequence[Endpoint]]:
+    """Cut the longest endpoint lists of a namespace that needs more than `SERVERS_MAX` servers.
+
+    `backends`: the number of backends that use each port.
+    """
+    demands: dict[str, list[int]] = defaultdict(list)
+    for port, endpoints in found.items():
+        demands[port.namespace] += [len(endpoints)] * backends[port]
+    shares = {name: isolation.fair_share(each, SERVERS_MAX) for name, each in demands.items()}
+    return {port: each[: max(_FEWEST, shares[port.namespace])] for port, each in found.items()}
 
 
 def all_placed(

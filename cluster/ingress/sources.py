@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from cluster.client import Client, Informer, Informers
-from cluster.ingress import ingresses, registration
-from cluster.ingress.gateway.attachment import attach
+from cluster.ingress import ingresses, nginx, registration
+from cluster.ingress.gateway.attachment import Attached, attach
 from cluster.ingress.gateway.following import Following
 from cluster.ingress.plan import Plan
 from cluster.ingress.references import TLS_TYPE, Known, endpoints_of
 from cluster.ingress.registration import SERVICE_NAME, SLICES
-from cluster.ingress.routes import Certificate, Entry, Route, ServicePort
+from cluster.ingress.routes import Certificate, Entry, Owner, Route, ServicePort
+from cluster.machinery import meta
 from cluster.machinery.endpoints import Backend as Endpoint
+from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
 
 INGRESSES, CLASSES = "ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"
@@ -21,13 +23,20 @@ INGRESSES, CLASSES = "ingresses.networking.k8s.io", "ingressclasses.networking.k
 class Sources:
     """`changed` is called whenever the plan or its endpoints may be others."""
 
-    def __init__(self, client: Client, changed: Callable[[], None]) -> None:
+    def __init__(self, client: Client, changed: Callable[[], None], *, sees_clients: bool) -> None:
+        self._sees_clients = sees_clients
+        self._password_secrets: set[str] = set()
+        self._passwords: Informer | None = None
         self._informers, self._changed = Informers(client), changed
         self._gateways = Following(self._informers, self._renew)
         self._followed: dict[str, Informer] = {}
         self._plan, self._outdated = Plan(), True
         self.served: list[Object] = []
         """The objects that the last plan was made of: whom its problems are told."""
+        self.owners: dict[Owner, Object] = {}
+        """The Ingresses, Gateways and HTTPRoutes of the last plan."""
+        self.problems: list[Problem] = []
+        """The problems of single objects that the Ingress controller does not report."""
 
     async def plan(self) -> Plan:
         """The same object while only endpoints change, which they do most."""
@@ -45,21 +54,45 @@ class Sources:
         certificates: list[Certificate] = []
         entries: dict[Entry, bool] = {}
         ours = await self._ingresses()
+        owners = {Owner.of("Ingress", each): each for each in ours}
+        problems = []
         if ours:
             entries |= ingresses.ENTRIES
-            secrets = await self._follow("secrets", f"type={TLS_TYPE}")
-            known = Known(await self._follow("services"), secrets)
-            for found in (ingresses.wanted(each, known) for each in ours):
+            known = await self._known(ours)
+            for each in ours:
+                found = ingresses.wanted(each, known)
                 routes += found.routes
                 certificates += found.certificates
+                local = (one for one in found.problems if nginx.CLIENTS_HIDDEN in one.message)
+                problems += [Problem(each, one.reason, one.message) for one in local]
         if world := await self._gateways.world():
             attached = attach(world)
             routes += attached.routes
             certificates += attached.certificates
             entries |= attached.entries
             ours += world.own_gateways
-        self.served = ours
-        return Plan.of(entries, routes, certificates)
+            owners |= {Owner.of("Gateway", each): each for each in world.own_gateways}
+            owners |= {Owner.of("HTTPRoute", each): each for each in world.routes}
+            problems += _unaccepted(world.routes, attached)
+        plan = Plan.of(entries, routes, certificates)
+        problems += [Problem(owners[who], one.reason, one.message) for who, one in plan.problems]
+        self.served, self.owners, self.problems = ours, owners, problems
+        return plan
+
+    async def _known(self, ours: Iterable[Object]) -> Known:
+        """Opaque Secrets are watched only once an Ingress uses basic authentication."""
+        self._password_secrets = {*filter(None, map(nginx.secret_key, ours))}
+        if self._password_secrets and self._passwords is None:
+            self._passwords = self._informers.of("secrets", f"type={nginx.SECRET_TYPE}")
+            self._passwords.subscribe(self._on_password_secret)
+        if self._passwords is not None:
+            await self._passwords.synced()
+        secrets = await self._follow("secrets", f"type={TLS_TYPE}")
+        return Known(await self._follow("services"), secrets, self._passwords, self._sees_clients)
+
+    def _on_password_secret(self, _kind: str, old: Object | None, new: Object | None) -> None:
+        if any(meta.key(each) in self._password_secrets for each in (old, new) if each):
+            self._renew()
 
     async def _ingresses(self) -> list[Object]:
         classes = (await self._follow(CLASSES)).list()
@@ -102,6 +135,13 @@ class Sources:
             self._followed[resource] = informer
         await self._followed[resource].synced()
         return self._followed[resource]
+
+
+def _unaccepted(routes: Iterable[Object], attached: Attached) -> Iterator[Problem]:
+    for route in routes:
+        for _, conditions in attached.parents[meta.key(route)]:
+            unsupported = (each for each in conditions if each.reason == "UnsupportedValue")
+            yield from (Problem(route, ingresses.NOT_SERVED, each.message) for each in unsupported)
 
 
 def _service_of(piece: Object) -> list[str]:

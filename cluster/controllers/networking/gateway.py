@@ -13,6 +13,7 @@ from cluster.ingress.gateway.world import World, is_ours
 from cluster.ingress.registration import NAMESPACE, SLICES
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
+from cluster.machinery.status import ApiError
 
 _KEY = "all Gateways"
 
@@ -47,15 +48,22 @@ class GatewayController(Controller):
     async def _tell(self, world: World) -> None:
         """Everything that is not told yet."""
         found, now_s = attach(world), self.clock.wall()
-        for each in filter(is_ours, world.classes):
-            await self._write(CLASSES, each, statuses.of_class(each, now_s))
+        writes = [(CLASSES, c, statuses.of_class(c, now_s)) for c in filter(is_ours, world.classes)]
         for each in world.own_gateways:
             status = statuses.of_gateway(each, found, self._reached(each), now_s)
-            await self._write(GATEWAYS, each, status)
+            writes.append((GATEWAYS, each, status))
         for each in world.routes:
             status = statuses.of_route(each, found, now_s)
             if status["parents"] or each.get("status"):
-                await self._write(ROUTES, each, status)
+                writes.append((ROUTES, each, status))
+        failure: ApiError | None = None
+        for write in writes:
+            try:
+                await self._write(*write)
+            except ApiError as error:  # One rejected status must not block the others.
+                failure = error
+        if failure is not None:
+            raise failure
 
     def _reached(self, gateway: Object) -> list[Object]:
         name = registration.front_of(gateway)

@@ -68,7 +68,8 @@ class IngressController(Controller):
         self._last = reached or self._last
         if ours:
             self._tell(key, ingress)
-            await self._publish(ingress, reached)
+            is_served = all(each.reason != ingresses.NOT_SERVED for each in self._told[key])
+            await self._publish(ingress, reached if is_served else [])
         elif self._last and _published(ingress) == self._last:  # it was ours before
             await self._publish(ingress, [])
         return None

@@ -67,10 +67,16 @@ class IngressFrontController(Controller):
         for service in self._services.by_index("front", ALL):
             if service["metadata"]["name"] not in wanted:
                 await remove(self.client, "services", service)
+        failure: ApiError | None = None
         for front, (about, ports) in wanted.items():
-            await self._keep(front, about, ports)
+            try:
+                await self._keep(front, about, ports)
+            except ApiError as error:  # One rejected Service must not block the others.
+                failure = error
         for piece in self._slices.by_index("front", ALL):
             await self._follow_node(piece)
+        if failure is not None:
+            raise failure
         return None
 
     async def _wanted(self) -> dict[str, tuple[str, set[int]]]:

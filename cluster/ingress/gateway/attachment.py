@@ -10,9 +10,12 @@ from cluster.ingress.gateway.http_routes import Rules
 from cluster.ingress.gateway.listeners import Listener, listeners
 from cluster.ingress.gateway.said import Said
 from cluster.ingress.gateway.world import GROUP, World
-from cluster.ingress.routes import Certificate, Entry, Route
+from cluster.ingress.routes import CHOICES_MAX, Certificate, Entry, Route
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
+
+_MESSAGE_MAX = 1000
+"""The API rejects a status with a very long message."""
 
 
 @dataclass
@@ -38,12 +41,28 @@ class Attached:
 def attach(world: World) -> Attached:
     result = Attached([*listeners(world)])
     for route in world.routes:
-        result.parents[meta.key(route)] = [
-            (reference, _attach(route, mine, reference, world, result))
+        parents = [
+            (reference, mine)
             for reference in route["spec"].get("parentRefs") or ()
             if (mine := _of_gateway(route, reference, result.listeners)) is not None
         ]
+        before = len(result.routes)
+        try:
+            _check_size(route, parents)
+            said = [_attach(route, mine, reference, world, result) for reference, mine in parents]
+        except Exception as error:  # One unforeseen object must not stop the updates of all routes.
+            del result.routes[before:]
+            text = f"failed to translate the route: {error}"[:_MESSAGE_MAX]
+            said = [[Said("Accepted", False, "UnsupportedValue", text)]] * len(parents)
+        result.parents[meta.key(route)] = [*zip((each for each, _ in parents), said, strict=True)]
     return result
+
+
+def _check_size(route: Object, parents: Sequence[tuple[Object, Sequence[Listener]]]) -> None:
+    listeners = sum(_is_meant(each, reference) for reference, mine in parents for each in mine)
+    if (size := listeners * http_routes.size(route)) > CHOICES_MAX:
+        what = "combinations of listener, host, match and backend"
+        raise ValueError(f"it has {size} {what} (limit: {CHOICES_MAX}); split the route")
 
 
 def _of_gateway(
@@ -96,7 +115,7 @@ def _accepted(found: Rules) -> list[Said]:
     accepted = Said("Accepted", True, "Accepted")
     if not found.unsupported:
         return [accepted]
-    text = f"not served here: {'; '.join(dict.fromkeys(found.unsupported))}"
+    text = f"not served here: {'; '.join(dict.fromkeys(found.unsupported))}"[:_MESSAGE_MAX]
     if not found.served:
         return [Said("Accepted", False, "UnsupportedValue", text)]
     return [accepted, Said("PartiallyInvalid", True, "UnsupportedValue", text)]

@@ -10,10 +10,11 @@ from cluster.ingress import checks
 from cluster.ingress.gateway.filters import Unsupported, actions
 from cluster.ingress.gateway.listeners import Listener
 from cluster.ingress.gateway.said import Said
-from cluster.ingress.gateway.world import Other, World, age
+from cluster.ingress.gateway.world import Other, World
 from cluster.ingress.quoting import Unfit
 from cluster.ingress.references import Missing, service_port
-from cluster.ingress.routes import Action, Backend, Match, Redirect, Reply, Route
+from cluster.ingress.routes import Action, Backend, Match, Owner, Redirect, Reply, Route
+from cluster.machinery.isolation import age
 from cluster.machinery.meta import Object
 
 _INVALID = Backend(actions=(Reply(500, "This route has no backend that can be used."),))
@@ -32,6 +33,16 @@ class Rules:
     routes: list[Route] = field(default_factory=list)
     served: int = 0
     unsupported: list[str] = field(default_factory=list)
+
+
+def size(route: Object) -> int:
+    """Count the combinations of host, match and backend that a route adds to one listener."""
+    spec = route["spec"]
+    per_host = sum(
+        len(rule.get("matches") or [_ANY]) * max(1, len(rule.get("backendRefs") or ()))
+        for rule in spec.get("rules") or [{}]
+    )
+    return per_host * max(1, len(spec.get("hostnames") or ()))
 
 
 def rules(route: Object, listener: Listener, hosts: Iterable[str], world: World) -> Rules:
@@ -65,7 +76,9 @@ def _of_match(route: Object, rule: Object, given: Object, place: _Place) -> Rout
     """None for requests that cannot be told from others."""
     try:
         match = _match(given)
-        made = Route(place.listener.entry, match, ((1, _INVALID),))
+        made = Route(
+            place.listener.entry, match, ((1, _INVALID),), owner=Owner.of("HTTPRoute", route)
+        )
         checks.check(made)
     except (Unsupported, Unfit) as error:
         place.unsupported.append(str(error))

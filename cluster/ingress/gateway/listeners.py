@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 from cluster.ingress.gateway.said import Said, holds
-from cluster.ingress.gateway.world import GROUP, Other, World, age
+from cluster.ingress.gateway.world import GROUP, Other, World
 from cluster.ingress.references import Missing, key_pair
 from cluster.ingress.registration import front_of
-from cluster.ingress.routes import Certificate, Entry
+from cluster.ingress.routes import Certificate, Entry, Owner
 from cluster.machinery import selectors
 from cluster.machinery.errors import BadRequest
+from cluster.machinery.isolation import age
 from cluster.machinery.meta import Object
 
 ROUTE = "HTTPRoute"
+PORTS_MAX = 500
+"""Per namespace. Each port of a Gateway takes a NodePort and a socket of HAProxy."""
 _PROTOCOLS = {"HTTP": False, "HTTPS": True}
 """Those that are served, and whether they have TLS."""
 
@@ -80,10 +84,17 @@ def _selects(selector: Object | None, namespace: Object | None) -> bool:
 
 def listeners(world: World) -> Iterator[Listener]:
     """Of all our Gateways."""
+    used = Counter[str]()
     for gateway in world.own_gateways:
         protocols: dict[int, bool] = {}
-        for spec in gateway["spec"].get("listeners") or ():
-            yield _listener(gateway, spec, world, protocols)
+        specs, namespace = gateway["spec"].get("listeners") or (), gateway["metadata"]["namespace"]
+        used[namespace] += len({spec["port"] for spec in specs})
+        for spec in specs:
+            if used[namespace] <= PORTS_MAX:
+                yield _listener(gateway, spec, world, protocols)
+            else:
+                text = f"the Gateways of this namespace have more than {PORTS_MAX} ports; use fewer"
+                yield Listener(gateway, spec, (Said("Accepted", False, "PortUnavailable", text),))
 
 
 def _listener(gateway: Object, spec: Object, world: World, ports: dict[int, bool]) -> Listener:
@@ -153,4 +164,5 @@ def _certificate(gateway: Object, spec: Object, reference: Object, world: World)
         pem,
         default=not host,
         age=age(gateway),
+        owner=Owner.of("Gateway", gateway),
     )

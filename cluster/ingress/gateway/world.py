@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.ingress.references import Known, Objects
+from cluster.machinery.isolation import age
 from cluster.machinery.meta import Object
 
 GROUP = "gateway.networking.k8s.io"
@@ -63,11 +64,6 @@ class Other:
 
 def is_ours(gateway_class: Object) -> bool:
     return bool(gateway_class["spec"].get("controllerName") == CONTROLLER)
-
-
-def age(obj: Object) -> tuple[str, ...]:
-    metadata = obj["metadata"]
-    return metadata.get("creationTimestamp") or "", metadata["namespace"], metadata["name"]
 
 
 def _has(targets: Iterable[Object], other: Other) -> bool:

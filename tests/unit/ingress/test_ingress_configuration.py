@@ -105,9 +105,6 @@ def test_what_haproxy_refuses_is_left_out() -> None:
         sockets={HTTP: ("10.0.0.1:20080",), HTTPS: ("10.0.0.1:20443", "10.0.0.1:443")},
         refused=("10.0.0.1:80",),
     )
-    less = attempt.without("unable to load certificate from file 'certificates/default:old.pem'.")
-    assert less is not None
-    assert less.answered("10.0.0.1") == {HTTP: 20080}
 
 
 def test_a_port_that_is_taken_in_one_ip_family_is_served_in_the_other() -> None:
@@ -136,7 +133,7 @@ def test_names_in_a_certificate_are_those_of_hosts_or_left_out() -> None:
     names = ("a.example", "*.b.example", "x\n/etc/other.pem c.example", "d e", "[alpn h2]", "")
     made = Plan.of(ENTRIES, [], [Certificate(HTTPS, "default/web", names, b"")])
     listed = configuration.certificate_list(made.certificates, HTTPS)
-    assert listed == "certificates/default:web.pem a.example *.b.example\n"
+    assert listed == f"{configuration.file_of('default/web')} a.example *.b.example\n"
 
 
 def test_ports_in_front_have_ports_behind_that_stay() -> None:

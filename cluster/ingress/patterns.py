@@ -1,0 +1,53 @@
+"""Regular expressions in paths, with a bounded matching cost. Pure.
+
+HAProxy matches with PCRE, which backtracks. Patterns must have RE2 syntax, backtracking is limited,
+and so is the length of the path.
+"""
+
+from __future__ import annotations
+
+import re
+
+from cluster.ingress.quoting import Unfit, word
+from cluster.machinery import regex
+
+PATH_MAX = 2048
+_LIMIT = "(*LIMIT_MATCH=1000)"
+_LITERAL = re.compile(r"[^\\.^$|?*+()\[\]{}]*")
+
+
+def validate(pattern: str) -> None:
+    """Raise Unfit unless the pattern can be embedded in a group."""
+    word(pattern)
+    if "\\Q" in pattern or "\\C" in pattern:
+        raise Unfit("\\Q and \\C are not supported; escape single characters instead")
+    try:
+        regex.compile(pattern)
+    except regex.RegexError as error:
+        raise Unfit(f"{error}; use RE2 syntax") from None
+
+
+def matching(pattern: str) -> str:
+    """Return the expression that matches a path from its start, ignoring case."""
+    return word(f"{_LIMIT}(?i)^(?:{pattern})")
+
+
+def mismatching(pattern: str) -> str:
+    """Return the expression that matches only paths that certainly do not match the pattern.
+
+    HAProxy treats an exceeded limit as "no match". With this negation, such a request stays with
+    the pattern's backend, which rejects it, and cannot reach a less protected route.
+    """
+    return word(f"{_LIMIT}(?i)^(?!.{{{PATH_MAX + 1}}}|(?:{pattern}))")
+
+
+def literal_prefix(pattern: str) -> str:
+    """Return the text before the first operator, without a character that is optional."""
+    found = _LITERAL.match(pattern)
+    prefix = found[0] if found and "|" not in re.sub(r"\([^()]*\)", "", pattern) else ""
+    is_optional = pattern[len(prefix) : len(prefix) + 1] in ("?", "*", "{")
+    return (prefix[:-1] if is_optional else prefix) or "/"
+
+
+def is_literal(pattern: str) -> bool:
+    return _LITERAL.fullmatch(pattern) is not None

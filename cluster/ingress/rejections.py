@@ -1,0 +1,81 @@
+"""Finds the Ingresses, HTTPRoutes and Secrets that HAProxy rejects, and leaves them out."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+
+from cluster.ingress.plan import Plan
+from cluster.ingress.routes import Certificate, Owner, Route, closed, ordered
+from cluster.machinery import isolation, meta
+from cluster.machinery.isolation import Rejections
+
+Check = Callable[[Plan], Awaitable[str]]
+"""Returns HAProxy's error for a plan, or "", without affecting traffic."""
+
+
+class RejectedObjects:
+    """The routes of a rejected object respond with 503, so that their requests cannot reach a less
+    protected route. They are dropped only if HAProxy rejects that form too."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self._secrets = Rejections[str](now)
+        self._closed, self._dropped = Rejections[Owner](now), Rejections[Owner](now)
+        self.errors: dict[Owner, str] = {}
+        """The rejections that the last call of `leave_out` applied."""
+
+    def leave_out(self, plan: Plan) -> Plan:
+        """Return the plan without the objects that are known to be rejected."""
+        secrets = self._secrets.current(lambda key: _pem(plan, key))
+        owners = self._closed.current(plan.routes_by_owner.get)
+        dropped = self._dropped.current(plan.routes_by_owner.get)
+        self.errors = owners | {
+            each.owner: f"Secret {each.secret}: {secrets[each.secret]}"
+            for each in plan.certificates
+            if each.secret in secrets
+        }
+        if not self.errors:
+            return plan
+        kept = (each for each in plan.routes if each.owner not in dropped)
+        routes = tuple(closed(each) if each.owner in owners else each for each in kept)
+        certificates = tuple(each for each in plan.certificates if each.secret not in secrets)
+        return replace(plan, routes=routes, certificates=certificates)
+
+    async def find(self, plan: Plan, check: Check) -> bool:
+        """Bisect a plan that HAProxy has rejected. Return whether more objects are left out now."""
+        left = self.leave_out(plan)
+        secrets = await _rejected_secrets(left, check)
+        self._secrets.add(secrets, lambda key: _pem(plan, key))
+        owners = await _rejected_owners(left, check)
+        known = self._closed.current(plan.routes_by_owner.get)
+        self._dropped.add({k: owners[k] for k in owners if k in known}, plan.routes_by_owner.get)
+        self._closed.add(known | owners, plan.routes_by_owner.get)
+        return bool(secrets or owners)
+
+
+def _pem(plan: Plan, secret: str) -> bytes | None:
+    return next((each.pem for each in plan.certificates if each.secret == secret), None)
+
+
+async def _rejected_secrets(plan: Plan, check: Check) -> dict[str, str]:
+    by_secret: dict[str, list[Certificate]] = defaultdict(list)
+    for each in plan.certificates:
+        by_secret[each.secret].append(each)
+
+    async def check_secrets(keys: Sequence[str]) -> str:
+        return await check(Plan(plan.entries, (), tuple(c for k in keys for c in by_secret[k])))
+
+    return await isolation.find_rejected(by_secret, lambda k: meta.split_key(k)[0], check_secrets)
+
+
+async def _rejected_owners(plan: Plan, check: Check) -> dict[Owner, str]:
+    """Routes are checked without TLS, so that the result does not depend on certificates."""
+    plain = dict.fromkeys(plan.entries, False)
+    routes: Mapping[Owner, list[Route]] = plan.routes_by_owner
+
+    async def check_owners(owners: Sequence[Owner]) -> str:
+        return await check(Plan(plain, tuple(ordered(r for o in owners for r in routes[o]))))
+
+    oldest_first = sorted(routes, key=lambda owner: routes[owner][0].age)
+    return await isolation.find_rejected(oldest_first, lambda each: each.namespace, check_owners)
