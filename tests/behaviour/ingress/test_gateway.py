@@ -7,61 +7,24 @@ from typing import Any
 
 import pytest
 from patience import eventually
-from web_site import Site
+from web_site import API, Site
 
 from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES
 from cluster.ingress.registration import front_of
 
-GROUP = "gateway.networking.k8s.io"
-API = f"{GROUP}/v1"
-KINDS = {
-    "gatewayclasses": ("GatewayClass", "Cluster", "v1"),
-    "gateways": ("Gateway", "Namespaced", "v1"),
-    "httproutes": ("HTTPRoute", "Namespaced", "v1"),
-    "referencegrants": ("ReferenceGrant", "Namespaced", "v1beta1"),
-}
 Object = dict[str, Any]
-
-
-def definition(plural: str) -> Object:
-    """A kind that takes every object; that of the Gateway API is stricter."""
-    kind, scope, version = KINDS[plural]
-    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    served = {"name": version, "served": True, "storage": True, "schema": anything}
-    names = {"plural": plural, "singular": kind.lower(), "kind": kind, "listKind": f"{kind}List"}
-    return {
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": {
-            "name": f"{plural}.{GROUP}",
-            "annotations": {"api-approved.kubernetes.io": "unapproved, for tests"},
-        },
-        "spec": {
-            "group": GROUP,
-            "scope": scope,
-            "names": names,
-            "versions": [served | {"subresources": {"status": {}}}],
-        },
-    }
 
 
 @pytest.fixture(scope="module")
 def gateway(cluster: Site) -> Site:
     """With the Gateway `front`: HTTP for all hosts, and HTTPS for those of secure.example."""
-    cluster.apply("customresourcedefinitions.apiextensions.k8s.io", *map(definition, KINDS))
-    eventually(lambda: cluster.run(cluster.plane.client.list(GATEWAYS)) and True, "the kinds")
+    cluster.install_gateway_api()
     cluster.secret("secure", "*.secure.example")
-    head = {"apiVersion": API, "kind": "GatewayClass", "metadata": {"name": "ours"}}
-    cluster.apply(CLASSES, head | {"spec": {"controllerName": "raykube.dev/gateway"}})
     tls = {"certificateRefs": [{"name": "secure"}]}
     secure = {"name": "tls", "port": 443, "protocol": "HTTPS", "hostname": "*.secure.example"}
     listeners = [{"name": "web", "port": 80, "protocol": "HTTP"}, secure | {"tls": tls}]
     listeners.append({"name": "mail", "port": 25, "protocol": "TCP"})
-    metadata = {"name": "front", "namespace": "default"}
-    spec = {"gatewayClassName": "ours", "listeners": listeners}
-    cluster.apply(
-        GATEWAYS, {"apiVersion": API, "kind": "Gateway", "metadata": metadata, "spec": spec}
-    )
+    cluster.gateway("front", listeners)
     return cluster
 
 

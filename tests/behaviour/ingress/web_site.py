@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from control.conftest import Plane, make_node
 from patience import comes_true, eventually, seconds
 
+from cluster.ingress.gateway.following import CLASSES, GATEWAYS
 from cluster.ingress.haproxy import Haproxy
 from cluster.ingress.server import IngressProxy
 from cluster.kubelet.runtimes.reap import reap
@@ -26,6 +27,14 @@ NODE, PODS = "127.87.0.1", "127.87.1"
 HTTP, HTTPS = 20080, 20443
 """Where the node answers for the Service before it."""
 CONTROLLERS = ["gateway", "ingress", "ingress-front"]
+GROUP = "gateway.networking.k8s.io"
+API = f"{GROUP}/v1"
+KINDS = {
+    "gatewayclasses": ("GatewayClass", "Cluster", "v1"),
+    "gateways": ("Gateway", "Namespaced", "v1"),
+    "httproutes": ("HTTPRoute", "Namespaced", "v1"),
+    "referencegrants": ("ReferenceGrant", "Namespaced", "v1beta1"),
+}
 Object = dict[str, Any]
 
 
@@ -149,6 +158,19 @@ class Site:
             threading.Thread(target=server.serve_forever, daemon=True).start()
         return address
 
+    def install_gateway_api(self) -> None:
+        """Define the kinds, and create the GatewayClass `ours`."""
+        self.apply("customresourcedefinitions.apiextensions.k8s.io", *map(definition, KINDS))
+        eventually(lambda: self.run(self.plane.client.list(GATEWAYS)) and True, "the kinds")
+        head = {"apiVersion": API, "kind": "GatewayClass", "metadata": {"name": "ours"}}
+        self.apply(CLASSES, head | {"spec": {"controllerName": "raykube.dev/gateway"}})
+
+    def gateway(self, name: str, listeners: list[Object]) -> None:
+        head = {"apiVersion": API, "kind": "Gateway"}
+        metadata = {"name": name, "namespace": "default"}
+        spec = {"gatewayClassName": "ours", "listeners": listeners}
+        self.apply(GATEWAYS, head | {"metadata": metadata, "spec": spec})
+
     def secret(self, name: str, *hosts: str, **data: bytes) -> None:
         """With a certificate for these hosts."""
         pair = self.plane.authority.issue(hosts[0], names=hosts)
@@ -158,11 +180,13 @@ class Site:
         head = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
         self.apply("secrets", {**head, "type": "kubernetes.io/tls", "data": encoded})
 
-    def ask(self, url: str, headers: dict[str, str] | None = None, method: str = "GET") -> Answer:
+    def ask(
+        self, url: str, headers: dict[str, str] | None = None, method: str = "GET", port: int = HTTP
+    ) -> Answer:
         """As a client that finds the name of the URL at the node."""
         scheme, _, rest = url.partition("://")
         host, _, path = rest.partition("/")
-        connection = self.connect(host) if scheme == "https" else self._plain()
+        connection = self.connect(host) if scheme == "https" else self._plain(port)
         try:
             connection.request(method, f"/{path}", headers={"Host": host, **(headers or {})})
             answer = connection.getresponse()
@@ -195,11 +219,11 @@ class Site:
         found: Answer = eventually(asked, f"pod {pod} at {url}")
         return found
 
-    def events(self, name: str, reason: str) -> list[str]:
+    def events(self, name: str, reason: str, namespace: str = "default") -> list[str]:
         """What is told of an object, once something is."""
 
         async def told() -> list[str]:
-            found = await self.plane.items("events")
+            found = await self.plane.items("events", namespace)
             return [
                 each["message"]
                 for each in found
@@ -248,3 +272,25 @@ def rule(host: str, paths: dict[str, str], kind: str = "Prefix") -> Object:
 
 def backend(service: str) -> Object:
     return {"service": {"name": service, "port": {"name": "web"}}}
+
+
+def definition(plural: str) -> Object:
+    """A kind that takes every object; that of the Gateway API is stricter."""
+    kind, scope, version = KINDS[plural]
+    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    served = {"name": version, "served": True, "storage": True, "schema": anything}
+    names = {"plural": plural, "singular": kind.lower(), "kind": kind, "listKind": f"{kind}List"}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {
+            "name": f"{plural}.{GROUP}",
+            "annotations": {"api-approved.kubernetes.io": "unapproved, for tests"},
+        },
+        "spec": {
+            "group": GROUP,
+            "scope": scope,
+            "names": names,
+            "versions": [served | {"subresources": {"status": {}}}],
+        },
+    }

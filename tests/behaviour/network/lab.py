@@ -25,11 +25,12 @@ from cluster.kubelet.network import availability, namespaces, node_network
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, gateway, gateways, release_all
 from cluster.kubelet.runtimes.helpers import linux
-from cluster.machinery import ip_families
+from cluster.machinery import ip_families, meta
 from cluster.machinery.ip_families import IPV4, IPV6
 from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
-from cluster.proxy import modes, rules
+from cluster.proxy import modes, rules, service_checks
 from cluster.proxy.locality import Ranges
+from cluster.proxy.owned_rules import OwnedRules
 from cluster.proxy.rules import Frontend, Here, Rule
 
 T = TypeVar("T")
@@ -171,6 +172,7 @@ class Services:
         self.lab, self.mode, self._scheduler = lab, mode, scheduler
         self._here = {node: [_here(node, each) for each in lab.families] for node in NODES}
         self._proxies = {node: self._start(node) for node in NODES}
+        self._owned = {node: OwnedRules() for node in NODES}
 
     def _start(self, node: str) -> modes.Proxier:
         beside = tuple(map(self.lab.ranges, NODES))
@@ -188,6 +190,19 @@ class Services:
             for here in self._here[node]:
                 wanted |= rules.build(services, slices, here)
             assert self.lab.run(_applied(proxy, wanted)) == {}
+
+    def apply_checked(self, *objects: Object) -> set[str]:
+        """Apply objects as the proxy component does. Return the owners of the failed frontends."""
+        slices = [each for each in objects if "spec" not in each]
+        owners = set()
+        for node, proxy in self._proxies.items():
+            for each in (each for each in objects if "spec" in each):
+                own = [item for item in slices if rules.service_of(item) == [meta.key(each)]]
+                found = service_checks.program(each, own, self._here[node])
+                self._owned[node].replace(meta.key(each), found.rules)
+            desired, _ = self._owned[node].all()
+            owners |= {desired[frontend].owner for frontend in self.lab.run(proxy.apply(desired))}
+        return owners
 
     def restart(self) -> None:
         for node in NODES:

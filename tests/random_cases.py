@@ -1,0 +1,15 @@
+"""Seeds for property tests. RAYKUBE_CASES sets their number, and RAYKUBE_SEED the first seed."""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Iterator
+
+
+def cases(default: int) -> Iterator[random.Random]:
+    """Yield one generator per case. Pytest shows the printed seeds if the test fails."""
+    first = int(os.environ.get("RAYKUBE_SEED") or random.randrange(1 << 30))
+    for seed in range(first, first + int(os.environ.get("RAYKUBE_CASES", default))):
+        print(f"RAYKUBE_SEED={seed} RAYKUBE_CASES=1", flush=True)
+        yield random.Random(seed)
