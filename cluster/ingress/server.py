@@ -130,14 +130,15 @@ class IngressProxy:
             self._loaded = replace(self._loaded, wanted=None)
 
     async def _apply(self, plan: Plan) -> None:
-        if not plan.open:
+        remaining = self._rejected.leave_out(plan)
+        if not remaining.open:
             await self._haproxy.end()
             self._loaded, self._problem = None, ""
             self._registered.clear()
         elif not haproxy.is_installed():
             self._problem = _NOT_INSTALLED.format(self._settings.node_name)
         else:
-            await self._serve(self._rejected.leave_out(plan))
+            await self._serve(remaining)
             for _ in range(_SEARCHES_MAX):
                 if not self._is_rejected or not await self._rejected.find(plan, self._check):
                     break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 
 from actors.seams import Seams
 from cluster.netfilter import command
@@ -17,6 +18,8 @@ from cluster.proxy.modes import Settings
 from cluster.proxy.node_ranges import NodeRanges
 
 IN_KERNEL = True
+CHAINS_MAX = 5_000
+"""Per Service. The load time of iptables-restore grows quadratically with the number of chains."""
 
 
 def create(seams: Seams, settings: Settings) -> KernelProxy:
@@ -43,12 +46,25 @@ class IptablesRules:
         self._chains = Chains(ranges.table, content, chains.hooks(ranges), ranges.family)
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
+        if excess := _excess(wanted):
+            raise OSError(excess)
         await self._chains.change(
             self._objects(old), self._objects(new), lambda: self._objects(wanted)
         )
 
     async def check(self, rules: Rules) -> str:
-        return await self._chains.check(self._objects(rules))
+        return _excess(rules) or await self._chains.check(self._objects(rules))
 
     def _objects(self, rules: Rules) -> Objects:
         return union(services.objects(f, rule, self._ranges) for f, rule in rules.items())
+
+
+def _excess(rules: Rules) -> str:
+    """Each endpoint has one chain per frontend."""
+    counts = Counter[str]()
+    for rule in rules.values():
+        counts[rule.owner] += len(rule.reachable)
+    if (largest := max(counts.values(), default=0)) <= CHAINS_MAX:
+        return ""
+    advice = "split it or use --proxy-mode nftables"
+    return f"the Service needs {largest} iptables chains (limit: {CHAINS_MAX}); {advice}"

@@ -22,7 +22,7 @@ from cluster.proxy.policies.pods import Pod, Pods
 
 _NAME_MAX = 150
 SELECTORS_MAX = 2_000
-"""Rules and peers with selectors in one policy. Each is evaluated again when a pod changes."""
+"""Kernel rules and selectors in one policy. nft's load time grows quadratically with sets."""
 ENTRIES_MAX = 20_000
 """Address ranges and ports in one policy."""
 
@@ -67,11 +67,14 @@ def excess(spec: Object) -> str:
     for direction in _directions(spec):
         for rule in spec.get(direction.name) or ():
             blocks = [peer.get("ipBlock") for peer in rule.get(direction.peers) or ()]
-            selectors += 1 + blocks.count(None)
+            ports = rule.get("ports") or ()
+            port_kinds = {(each.get("protocol"), type(each.get("port"))) for each in ports}
+            lines = max(1, len({each is None for each in blocks})) * max(1, len(port_kinds))
+            selectors += lines + blocks.count(None)
             entries += sum(1 + len(block.get("except") or ()) for block in blocks if block)
-            entries += len(rule.get("ports") or ())
+            entries += len(ports)
     if selectors > SELECTORS_MAX:
-        return f"it has {selectors} rules and selectors (limit: {SELECTORS_MAX})"
+        return f"it needs {selectors} kernel rules and selectors (limit: {SELECTORS_MAX})"
     if entries > ENTRIES_MAX:
         return f"it has {entries} address ranges and ports (limit: {ENTRIES_MAX})"
     return ""

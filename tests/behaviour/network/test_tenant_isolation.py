@@ -143,7 +143,7 @@ def random_policy(random: Random, name: str) -> Object:
 
 def random_service(random: Random, name: str, number: int) -> list[Object]:
     """Return a Service and its EndpointSlice. The Service is older than the one in `default`."""
-    sizes = random.choice([(2, 2), (2, 2), (3, 33), (1, 300), (100, 1), (3000, 1000)])
+    sizes = random.choice([(2, 2), (2, 2), (3, 33), (1, 300), (100, 1), (40, 400), (3000, 1000)])
     ports = [
         {"name": f"p{at}", "port": 80 + at, "targetPort": 1, "protocol": random.choice(PROTOCOLS)}
         for at in range(sizes[0])
