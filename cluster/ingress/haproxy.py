@@ -91,7 +91,7 @@ class Haproxy:
                 file.write(content)
 
     async def _start(self, options: list[str], file_name: str = _CONFIGURATION) -> None:
-        """Return when the new process listens, or its check has ended. Raises Refused."""
+        """Return when the new process listens, or a check exits. Raises Refused."""
         process = await asyncio.create_subprocess_exec(
             *(PROGRAM, "-D", "-C", str(self._folder), "-f", file_name, *options),
             env={"PATH": os.environ.get("PATH", ""), _MARK: f"{self._folder}/"},
