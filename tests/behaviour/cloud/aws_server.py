@@ -85,9 +85,10 @@ class Site:
         self.groups = len(self.security_groups())
 
     def run(self, node):
+        groups = [g["GroupId"] for g in self.security_groups() if g["GroupName"] == "default"]
         made = self.ec2.run_instances(
             ImageId="ami-12c6146b", InstanceType="m5.large", MinCount=1, MaxCount=1,
-            SubnetId=self.subnets[len(self.instances) % len(self.subnets)],
+            SubnetId=self.subnets[len(self.instances) % len(self.subnets)], SecurityGroupIds=groups,
         )["Instances"][0]  # fmt: skip
         self.instances[node] = made["InstanceId"]
         return {"address": made["PrivateIpAddress"]}
@@ -113,8 +114,14 @@ class Site:
         told = self.elb.describe_target_health(TargetGroupArn=arn)["TargetHealthDescriptions"]
         return {each["Target"]["Id"] for each in told}, group["Port"]
 
-    def _subnet(self, cidr):
-        made = self.ec2.create_subnet(VpcId=self.vpc, CidrBlock=cidr, AvailabilityZone=f"{REGION}a")
+    def add_zone(self):
+        """Put every second new instance into another availability zone."""
+        self.subnets.append(self._subnet("10.0.3.0/24", "b"))
+
+    def _subnet(self, cidr, zone="a"):
+        made = self.ec2.create_subnet(
+            VpcId=self.vpc, CidrBlock=cidr, AvailabilityZone=REGION + zone
+        )
         return made["Subnet"]["SubnetId"]
 
     def add_subnet_with_table(self):

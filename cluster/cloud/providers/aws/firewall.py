@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from cluster.cloud.interface import Object, RetryLater
+from cluster.cloud.interface import CloudError, Object, RetryLater
 from cluster.cloud.providers.aws.api import Aws, AwsError, filters, tag_filter
 from cluster.cloud.providers.aws.ports import Target
 
@@ -13,21 +13,39 @@ SERVICE = "kubernetes.io/service-uid"
 _RETRY_S = 10.0
 
 
+_DESCRIPTION = "raykube"
+"""Distinguishes our rules for port ranges from rules that an administrator added."""
+
+
 class Rule(NamedTuple):
-    """`source`: a range of addresses, or another group."""
+    """An inbound rule. `source` is a CIDR or the ID of another security group."""
 
     protocol: str
-    port: int
+    first_port: int
+    last_port: int
     source: str
 
-    @property
     def permission(self) -> Object:
+        more = {} if self.first_port == self.last_port else {"Description": _DESCRIPTION}
         found: Object = {
-            "IpProtocol": self.protocol, "FromPort": self.port, "ToPort": self.port,
+            "IpProtocol": self.protocol, "FromPort": self.first_port, "ToPort": self.last_port,
         }  # fmt: skip
         if self.source.startswith("sg-"):
-            return found | {"UserIdGroupPairs": [{"GroupId": self.source}]}
-        return found | {"IpRanges": [{"CidrIp": self.source}]}
+            return found | {"UserIdGroupPairs": [{"GroupId": self.source, **more}]}
+        return found | {"IpRanges": [{"CidrIp": self.source, **more}]}
+
+
+def covering(ports: Sequence[tuple[str, int]], sources: Sequence[str]) -> set[Rule]:
+    """Return one rule for each protocol and source, from the lowest port to the highest.
+
+    AWS allows 60 rules per group by default. The ports in between expose nothing, because a load
+    balancer listens only on its listeners and connects only to its targets.
+    """
+    rules = set()
+    for protocol in {each for each, _ in ports}:
+        numbers = [port for each, port in ports if each == protocol]
+        rules |= {Rule(protocol, min(numbers), max(numbers), source) for source in sources}
+    return rules
 
 
 class Firewall:
@@ -40,7 +58,7 @@ class Firewall:
         """The id of the load balancer's own group."""
         found = await self._find(uid)
         group_id = found["GroupId"] if found else await self._create(name, uid, vpc)
-        wanted = {Rule(p, t.port, s) for t in targets for p in protocols(t) for s in sources}
+        wanted = covering([(p, t.port) for t in targets for p in protocols(t)], sources)
         await self._change(group_id, rules_of(found or {}), wanted)
         return str(group_id)
 
@@ -48,9 +66,9 @@ class Firewall:
         self, group_id: str, targets: Sequence[Target], instances: Iterable[Object]
     ) -> None:
         """To the ports of the nodes, by the first group of each."""
-        wanted = {Rule(p, t.node_port, group_id) for t in targets for p in protocols(t)}
-        health = {int(t.health_port) for t in targets if t.health_port.isdigit()}
-        wanted |= {Rule("tcp", port, group_id) for port in health}
+        ports = [(p, t.node_port) for t in targets for p in protocols(t)]
+        ports += [("tcp", int(t.health_port)) for t in targets if t.health_port.isdigit()]
+        wanted = covering(ports, [group_id])
         ids = {groups[0]["GroupId"] for each in instances if (groups := each["SecurityGroups"])}
         admitting = {group["GroupId"]: group for group in await self._admitting(group_id)}
         for node_group in ids | admitting.keys():
@@ -96,13 +114,34 @@ class Firewall:
         return str(made["GroupId"])
 
     async def _change(self, group_id: str, old: set[Rule], new: set[Rule]) -> None:
-        for operation, rules in (
-            ("authorize_security_group_ingress", new - old),
-            ("revoke_security_group_ingress", old - new),
-        ):
-            if rules:
-                permissions = [rule.permission for rule in sorted(rules)]
-                await self._aws.call("ec2", operation, GroupId=group_id, IpPermissions=permissions)
+        """Add rules before removing any, so that traffic continues, unless the group is full."""
+        try:
+            await self._authorize(group_id, new - old)
+        except AwsError as error:
+            if error.code != "RulesPerSecurityGroupLimitExceeded":
+                raise
+            if len(new) > len(old):
+                hint = "use fewer source ranges or Services, or ask AWS for a higher quota of rules"
+                raise CloudError(f"security group {group_id} is full: {hint}") from error
+            await self._revoke(group_id, old - new)
+            await self._authorize(group_id, new - old)
+        else:
+            await self._revoke(group_id, old - new)
+
+    async def _authorize(self, group_id: str, rules: set[Rule]) -> None:
+        if permissions := [rule.permission() for rule in sorted(rules)]:
+            await self._aws.call(
+                "ec2",
+                "authorize_security_group_ingress",
+                GroupId=group_id,
+                IpPermissions=permissions,
+            )
+
+    async def _revoke(self, group_id: str, rules: set[Rule]) -> None:
+        if permissions := [rule.permission() for rule in sorted(rules)]:
+            await self._aws.call(
+                "ec2", "revoke_security_group_ingress", GroupId=group_id, IpPermissions=permissions
+            )
 
 
 def protocols(target: Target) -> list[str]:
@@ -110,11 +149,12 @@ def protocols(target: Target) -> list[str]:
 
 
 def rules_of(group: Object) -> set[Rule]:
-    """Those of single ports: we make no others."""
-    found = set()
-    for given in group.get("IpPermissions") or ():
-        if given.get("FromPort") == given.get("ToPort") and "FromPort" in given:
-            sources = [each["CidrIp"] for each in given.get("IpRanges") or ()]
-            sources += [each["GroupId"] for each in given.get("UserIdGroupPairs") or ()]
-            found |= {Rule(given["IpProtocol"], given["FromPort"], source) for source in sources}
-    return found
+    """Return the rules that we manage: single ports, and port ranges with our description."""
+    return {
+        Rule(given["IpProtocol"], given["FromPort"], given["ToPort"], source[key])
+        for given in group.get("IpPermissions") or ()
+        if "FromPort" in given
+        for kind, key in (("IpRanges", "CidrIp"), ("UserIdGroupPairs", "GroupId"))
+        for source in given.get(kind) or ()
+        if given["FromPort"] == given["ToPort"] or source.get("Description") == _DESCRIPTION
+    }

@@ -24,25 +24,32 @@ class NetworkLoadBalancers:
     def __init__(self, aws: Aws, instances: Ec2Instances, subnets: Sequence[str]) -> None:
         self._aws, self._instances, self._subnets = aws, instances, subnets
         self._firewall = Firewall(aws)
+        self._seen_groups: dict[str, set[str]] = {}
+        """Target groups by Service UID, so that a sync need not list those of the whole region."""
 
     async def get(self, service: Object) -> Ingress | None:
         found = await self._find(service)
         return None if found is None else [{"hostname": found["DNSName"]}]
 
     async def ensure(self, service: Object, nodes: Sequence[Object]) -> Ingress:
-        targets = ports.targets(service)
+        targets, sources = ports.targets(service), ports.sources(service)
+        balancer = await self._find_with_scheme(service)
         instances = await self._instances.of_all(nodes)
         if not instances:
             raise CloudError("no node has an EC2 instance that could be a target")
         name, uid, vpc = ports.balancer_name(service), _uid(service), instances[0]["VpcId"]
-        group = await self._firewall.ensure(name, uid, vpc, targets, ports.sources(service))
+        group = await self._firewall.ensure(name, uid, vpc, targets, sources)
         await self._firewall.admit(group, targets, instances)
-        balancer = await self._find(service) or await self._create(service, instances, group)
+        balancer = balancer or await self._create(service, instances, group)
         groups = {target: await self._group(service, target, vpc) for target in targets}
+        seen = self._seen_groups.setdefault(uid, set())
+        seen.update(groups.values())
         for arn in groups.values():
             await self._send_to(arn, instances)
-        await self._listen(balancer["LoadBalancerArn"], groups)
-        await self._delete_groups(uid, keep=[*groups.values()])
+        await self._listen(balancer["LoadBalancerArn"], groups, seen)
+        await self._add_zones(balancer, instances)
+        await self._delete_groups(uid, sorted(seen - {*groups.values()}))
+        seen.intersection_update(groups.values())
         return [{"hostname": balancer["DNSName"]}]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
@@ -53,7 +60,11 @@ class NetworkLoadBalancers:
         if (found := await self._find(service)) is not None:
             arn = found["LoadBalancerArn"]
             await self._aws.call("elbv2", "delete_load_balancer", LoadBalancerArn=arn)
-        await self._delete_groups(_uid(service))
+        # Only the full list has the target groups that an interrupted sync left behind.
+        every = await self._aws.pages("elbv2", "describe_target_groups", "TargetGroups")
+        arns = [each["TargetGroupArn"] for each in every if each["TargetGroupName"][:4] == "k8s-"]
+        await self._delete_groups(_uid(service), arns)
+        self._seen_groups.pop(_uid(service), None)
         await self._firewall.delete(_uid(service))
 
     async def _find(self, service: Object) -> Object | None:
@@ -65,6 +76,24 @@ class NetworkLoadBalancers:
                 raise
             return None
         return next(iter(found["LoadBalancers"]), None)
+
+    async def _find_with_scheme(self, service: Object) -> Object | None:
+        """Find the load balancer, but delete one with the wrong scheme, which AWS cannot change."""
+        scheme, found = ports.scheme(service), await self._find(service)
+        if found is None or found["Scheme"] == scheme:
+            return found
+        arn = found["LoadBalancerArn"]
+        await self._aws.call("elbv2", "delete_load_balancer", LoadBalancerArn=arn)
+        return None
+
+    async def _add_zones(self, balancer: Object, instances: Sequence[Object]) -> None:
+        """Enable the zones of new nodes, since targets in other zones receive no traffic."""
+        zones = {each["ZoneName"]: each["SubnetId"] for each in balancer["AvailabilityZones"]}
+        outside = [each for each in instances if each["Placement"]["AvailabilityZone"] not in zones]
+        subnets = self._subnets or [*zones.values(), *one_subnet_each_zone(outside)]
+        if set(subnets) - set(zones.values()):
+            arn = balancer["LoadBalancerArn"]
+            await self._aws.call("elbv2", "set_subnets", LoadBalancerArn=arn, Subnets=[*subnets])
 
     async def _create(self, service: Object, instances: Sequence[Object], group: str) -> Object:
         made = await self._aws.call(
@@ -104,18 +133,23 @@ class NetworkLoadBalancers:
             if each["TargetHealth"]["State"] != "draining"
         }
         wanted = {each["InstanceId"] for each in instances}
+        # AWS rejects the whole request if one instance is not running.
+        running = {each["InstanceId"] for each in instances if each["State"]["Name"] == "running"}
         for operation, ids in (
-            ("register_targets", sorted(wanted - have)),
+            ("register_targets", sorted(running - have)),
             ("deregister_targets", sorted(have - wanted)),
         ):
             for start in range(0, len(ids), _TARGETS_BATCH):
                 some = [{"Id": each} for each in ids[start : start + _TARGETS_BATCH]]
                 await self._aws.call("elbv2", operation, TargetGroupArn=arn, Targets=some)
 
-    async def _listen(self, arn: str, groups: Mapping[Target, str]) -> None:
+    async def _listen(self, arn: str, groups: Mapping[Target, str], seen: set[str]) -> None:
+        """Reconcile the listeners, after adding their current target groups to `seen`."""
         found = await self._aws.pages(
             "elbv2", "describe_listeners", "Listeners", LoadBalancerArn=arn
         )
+        actions = [action for listener in found for action in listener["DefaultActions"]]
+        seen.update(each["TargetGroupArn"] for each in actions if "TargetGroupArn" in each)
         present = {listener["Port"]: listener for listener in found}
         for target, group in groups.items():
             forward = [{"Type": "forward", "TargetGroupArn": group}]
@@ -132,23 +166,19 @@ class NetworkLoadBalancers:
             own = listener["ListenerArn"]
             await self._aws.call("elbv2", "delete_listener", ListenerArn=own)
 
-    async def _delete_groups(self, uid: str, keep: Sequence[str] = ()) -> None:
-        """Of targets, that belong to this Service. Raises RetryLater while one is still used."""
-        for arn in await self._groups_of(uid):
-            if arn not in keep:
-                try:
-                    await self._aws.call("elbv2", "delete_target_group", TargetGroupArn=arn)
-                except AwsError as error:
-                    if error.code == "ResourceInUse":
-                        raise RetryLater("a target group is still in use", _RETRY_S) from error
-                    if error.code != "TargetGroupNotFound":
-                        raise
+    async def _delete_groups(self, uid: str, arns: Sequence[str]) -> None:
+        """Delete the target groups in `arns` that the Service owns. Raises RetryLater."""
+        for arn in await self._owned(uid, arns):
+            try:
+                await self._aws.call("elbv2", "delete_target_group", TargetGroupArn=arn)
+            except AwsError as error:
+                if error.code == "ResourceInUse":
+                    raise RetryLater("a target group is still in use", _RETRY_S) from error
+                if error.code != "TargetGroupNotFound":
+                    raise
+            self._seen_groups.get(uid, set()).discard(arn)
 
-    async def _groups_of(self, uid: str) -> list[str]:
-        every = await self._aws.pages("elbv2", "describe_target_groups", "TargetGroups")
-        arns = [
-            group["TargetGroupArn"] for group in every if group["TargetGroupName"][:4] == "k8s-"
-        ]
+    async def _owned(self, uid: str, arns: Sequence[str]) -> list[str]:
         found = []
         for start in range(0, len(arns), _TAGS_BATCH):
             some = arns[start : start + _TAGS_BATCH]

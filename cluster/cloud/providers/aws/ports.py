@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 from collections import defaultdict
 from dataclasses import dataclass
 
@@ -12,6 +13,14 @@ from cluster.compose.layout import PAST_RAY
 from cluster.machinery.meta import Object
 
 INTERNAL = "service.beta.kubernetes.io/aws-load-balancer-internal"
+SCHEME = "service.beta.kubernetes.io/aws-load-balancer-scheme"
+SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
+_PRIVATE, _PUBLIC = "internal", "internet-facing"
+_SCHEMES = {
+    SCHEME: {_PRIVATE: _PRIVATE, _PUBLIC: _PUBLIC},
+    # Older manifests set the annotation to 0.0.0.0/0, which means true.
+    INTERNAL: {"true": _PRIVATE, "false": _PUBLIC, "0.0.0.0/0": _PRIVATE},
+}
 KUBELET_PORT = str(_KUBELET_PORT + PAST_RAY)
 """UDP has no health checks of its own: a node is asked by TCP."""
 NAME_MAX = 32
@@ -67,10 +76,33 @@ def balancer_name(service: Object) -> str:
 
 
 def scheme(service: Object) -> str:
-    annotations = service["metadata"].get("annotations") or {}
-    return "internal" if annotations.get(INTERNAL) == "true" else "internet-facing"
+    """Return the load balancer's scheme. Raises CloudError for an invalid or conflicting value."""
+    found = set()
+    for name, schemes in _SCHEMES.items():
+        if value := _annotation(service, name):
+            if value.lower() not in schemes:
+                raise CloudError(f"annotation {name} is {value!r}: use one of {', '.join(schemes)}")
+            found.add(schemes[value.lower()])
+    if len(found) > 1:
+        raise CloudError(f"annotations {SCHEME} and {INTERNAL} conflict: remove one of them")
+    return found.pop() if found else _PUBLIC
 
 
 def sources(service: Object) -> list[str]:
-    """The ranges that clients may have."""
-    return service["spec"].get("loadBalancerSourceRanges") or ["0.0.0.0/0"]
+    """Return the allowed IPv4 client ranges in the canonical form in which AWS stores them.
+
+    The field takes precedence over the annotation, as in Kubernetes. Raises CloudError.
+    """
+    annotation = _annotation(service, SOURCE_RANGES) or "0.0.0.0/0"
+    given = service["spec"].get("loadBalancerSourceRanges") or annotation.split(",")
+    try:
+        networks = [ipaddress.ip_network(each.strip(), strict=False) for each in given]
+    except ValueError as error:
+        raise CloudError(f"invalid source range: {error}; use CIDR notation") from None
+    if found := sorted({str(each) for each in networks if each.version == 4}):
+        return found
+    raise CloudError("all source ranges are IPv6, but the load balancer is IPv4: add an IPv4 range")
+
+
+def _annotation(service: Object, name: str) -> str:
+    return str((service["metadata"].get("annotations") or {}).get(name, "")).strip()
