@@ -34,7 +34,7 @@ class ClientConfig:
     @classmethod
     def from_kubeconfig(cls, path: str, context: str = "") -> ClientConfig:
         """The named (or current) context of a kubeconfig. Raises ValueError if it is not there."""
-        document = config_files.parse(Path(path).read_bytes(), path)
+        document = config_files.parse(Path(path).read_bytes(), path, lenient=True)
         chosen = _named(document, "contexts", context or document.get("current-context", ""))
         cluster = _named(document, "clusters", chosen["context"]["cluster"])["cluster"]
         user = _named(document, "users", chosen["context"]["user"])["user"]
@@ -60,7 +60,7 @@ class ClientConfig:
 
 def users_of(path: str) -> dict[str, ClientConfig]:
     """The users of a kubeconfig file, without servers. Raises OSError or ValueError."""
-    document = config_files.parse(Path(path).read_bytes(), path)
+    document = config_files.parse(Path(path).read_bytes(), path, lenient=True)
     folder = Path(path).parent
     return {each["name"]: _user(each["user"], folder) for each in document.get("users") or ()}
 

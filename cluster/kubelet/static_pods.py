@@ -15,9 +15,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.client.pods import remove_now
-from cluster.machinery import defaulting, meta
-from cluster.machinery.codec import yaml_codec
-from cluster.machinery.errors import BadRequest
+from cluster.machinery import config_files, defaulting, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -34,11 +32,11 @@ class BadManifest(Exception):
     """A file that is no pod; the message says why."""
 
 
-def parse(data: bytes, node_name: str, now_s: float) -> Object:
+def parse(data: bytes, node_name: str, now_s: float, path: str = "manifest") -> Object:
     """The pod of a file (YAML or JSON). Its uid is a hash of all that counts."""
     try:
-        pod: Object = yaml_codec.decode(data)
-    except BadRequest as error:
+        pod = config_files.parse(data, path, lenient=True)
+    except ValueError as error:
         raise BadManifest(str(error)) from None
     if not isinstance(pod, dict) or (pod.get("apiVersion"), pod.get("kind")) != ("v1", "Pod"):
         raise BadManifest("it is no v1 Pod")
@@ -157,7 +155,7 @@ class StaticPods:
                 data = file.read(_SIZE_BYTES_MAX)
             if known is not None and known[0] == data:
                 return
-            pod = parse(data, self._node_name, self._seams.clock.wall())
+            pod = parse(data, self._node_name, self._seams.clock.wall(), name)
         except (BadManifest, OSError) as error:
             log.warning("static pod %s: %s", name, error)
             return

@@ -76,7 +76,7 @@ def read(enable: Sequence[str] = (), disable: Sequence[str] = (), path: str = ""
 
 
 def _configurations(path: Path) -> Mapping[str, Object]:
-    document = config_files.of_kind(path.read_bytes(), str(path), KIND, [API_VERSION])
+    document = config_files.of_kind(path.read_bytes(), str(path), KIND, [API_VERSION], lenient=True)
     return dict(_plugin(path, each) for each in document.get("plugins") or ())
 
 
@@ -88,7 +88,7 @@ def _plugin(path: Path, entry: Object) -> tuple[str, Object]:
     found = entry.get("configuration")
     if found is None and entry.get("path"):
         other = path.parent / entry["path"]
-        found = config_files.parse(other.read_bytes(), str(other))
+        found = config_files.parse(other.read_bytes(), str(other), lenient=True)
     found = found or {}
     if kinds and found and found.get("kind") not in kinds:
         raise ValueError(f"{path}: {name} is configured by a {_either(kinds)}")

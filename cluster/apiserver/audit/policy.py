@@ -54,7 +54,7 @@ class Policy:
 
 def load(path: str) -> Policy:
     """From a file. Raises OSError and ValueError."""
-    return Policy(config_files.parse(Path(path).read_bytes(), path))
+    return Policy(config_files.parse(Path(path).read_bytes(), path, lenient=True))
 
 
 def _verdict(rule: Object, document: Object, omitted: frozenset[str]) -> Verdict:

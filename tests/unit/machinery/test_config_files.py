@@ -24,7 +24,10 @@ def test_a_file_is_read_whatever_form_of_unicode_it_is_saved_in(encoding: str) -
     [
         ("a: 1\nb: café\n".encode("latin-1"), "f:2: byte 0xe9 is not UTF-8"),
         (b"a: 1\nb: [1\n", "f:3:1: "),
-        (b"a: 1\n\tb: 2\n", "f:2:1: "),
+        (b"a: 1\n\tb: 2\n", "f:2:1: the line is indented with a tab"),
+        (b"a:\n- b: 1\n  b: 2\n", 'f:3: duplicate key "b", first set on line 2'),
+        (b'{"a": 1,\n "a": 2}', 'f:2: duplicate key "a"'),
+        (b"a: 1\n---\nb: 2\n", "f:3: a second YAML document"),
         (b'{"a": 1,\n "b" 2}', "f:2:6: "),
         (b"- a\n", "f: not a YAML object"),
         (b"a: &self [*self]", "f: the YAML is nested too deeply, or in itself"),
@@ -42,3 +45,12 @@ def test_an_empty_file_is_an_empty_object() -> None:
 def test_a_file_of_another_kind_is_refused_by_name() -> None:
     with pytest.raises(ValueError, match=r"^f: not an AuditSink of v1$"):
         config_files.of_kind(b"kind: Policy\napiVersion: v1\n", "f", "AuditSink", ["v1"])
+
+
+def test_a_file_that_loses_nothing_is_accepted() -> None:
+    assert config_files.parse(b"---\na: 1\na: 1\n---\n# end\n", "f") == {"a": 1}
+
+
+def test_a_lenient_format_warns_about_dropped_content(caplog: pytest.LogCaptureFixture) -> None:
+    assert config_files.parse(b"a: 1\na: 2\n", "f", lenient=True) == {"a": 2}
+    assert 'f:2: duplicate key "a"' in caplog.text
