@@ -20,7 +20,7 @@ def registries(path: str | None) -> Object:
         return {}
     from cluster.kubelet.images import settings
 
-    return _read(path, settings.parse, "")[0]
+    return _read(path, settings.check_file, "see docs/images.md")[0]
 
 
 def kubelet(path: str | None) -> Object:
@@ -29,7 +29,7 @@ def kubelet(path: str | None) -> Object:
     from cluster.kubelet import configuration
 
     hint = "see kubelet.config.k8s.io/v1beta1 KubeletConfiguration"
-    parsed: Object = _read(path, configuration.parse, hint)[1]
+    parsed: Object = _read(path, configuration.parse, hint, lenient=True)[1]
     return parsed
 
 
@@ -57,14 +57,16 @@ def audit_policy(path: str | None) -> str:
         return ""
     from cluster.apiserver.audit.policy import Policy
 
-    _read(path, Policy, "see audit.k8s.io/v1 Policy")
+    _read(path, Policy, "see audit.k8s.io/v1 Policy", lenient=True)
     return path
 
 
-def _read(path: str, use: Callable[[Object], Any], hint: str) -> tuple[Object, Any]:
+def _read(
+    path: str, use: Callable[[Object], Any], hint: str, *, lenient: bool = False
+) -> tuple[Object, Any]:
     """What the file says, and what `use` makes of it."""
     try:
-        given = config_files.parse(Path(path).read_bytes(), path)
+        given = config_files.parse(Path(path).read_bytes(), path, lenient=lenient)
     except ValueError as error:
         raise CommandError(str(error), hint=hint, code=USAGE) from None
     try:

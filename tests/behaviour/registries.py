@@ -123,6 +123,8 @@ class OwnRegistry:
         """Answers about blobs end after so many bytes, as if the line were cut."""
         self.wrong: dict[str, bytes] = {}
         self.redirect = ""
+        self.rejections: dict[str, list[tuple[int, str]]] = {}
+        """The status and Retry-After of the next responses, by a part of the request's path."""
         self.seen: list[tuple[str, dict[str, str]]] = []
         self.address = ""
 
@@ -136,6 +138,10 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         own, url = self.registry, urlsplit(self.path)
         own.seen.append((self.path, {k.lower(): v for k, v in self.headers.items()}))
+        for part, pending in own.rejections.items():
+            if part in url.path and pending:
+                status, retry_after = pending.pop(0)
+                return self._send(status, b"{}", {"Retry-After": retry_after})
         if url.path == "/token":
             return self._give_token(parse_qs(url.query))
         if own.token and self.headers.get("Authorization") != f"Bearer {own.token}":

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -26,6 +26,7 @@ MANIFESTS = (OCI_MANIFEST, DOCKER_MANIFEST)
 DOCUMENT_SIZE_BYTES_MAX = 4 << 20
 _LAYERS_MAX = 256
 _ENTRIES_MAX = 1024
+_INDEXES_MAX = 16
 
 
 class BadImage(Exception):
@@ -114,23 +115,33 @@ def config(document: Object) -> ImageConfig:
     )
 
 
-def choose(entries: Iterable[Descriptor], architecture: str, variant: str = "") -> Descriptor:
-    """The manifest for this machine; one without a platform if nothing says better.
+class ManifestSearch:
+    """A depth-first search for the manifest of one platform in an index and its nested indexes."""
 
-    `architecture` as Go names it (amd64, arm64). Raises BadImage if there is none.
-    """
-    entries = [each for each in entries if each.media_type not in INDEXES]
-    fitting = [
-        each
-        for each in entries
-        if (each.platform.get("os"), each.platform.get("architecture")) == ("linux", architecture)
-    ]
-    same = [each for each in fitting if each.platform.get("variant", "") == variant]
-    anywhere = [each for each in entries if not each.platform]
-    for found in (same, fitting, anywhere):
-        if found:
-            return found[0]
-    raise BadImage(f"no match for platform linux/{architecture} in the manifest list")
+    def __init__(self, architecture: str) -> None:
+        """`architecture` is Go's name, such as amd64 or arm64."""
+        self._architecture = architecture
+        self._waiting: list[Descriptor] = []
+        self._indexes = 0
+
+    def next_after(self, document: Object) -> Descriptor:
+        """Add the entries of an index, and return the document to read next. Raises BadImage."""
+        self._indexes += 1
+        if self._indexes > _INDEXES_MAX:
+            raise BadImage(f"the image has more than {_INDEXES_MAX} nested indexes")
+        self._waiting[:0] = sorted(filter(self._fits, index(document)), key=_preference)
+        if not self._waiting:
+            raise BadImage(f"no match for platform linux/{self._architecture} in the manifest list")
+        return self._waiting.pop(0)
+
+    def _fits(self, entry: Descriptor) -> bool:
+        platform = (entry.platform.get("os"), entry.platform.get("architecture"))
+        return not entry.platform or platform == ("linux", self._architecture)
+
+
+def _preference(entry: Descriptor) -> tuple[bool, ...]:
+    """Prefer entries that name the platform, then manifests, then the base variant."""
+    return not entry.platform, entry.media_type in INDEXES, bool(entry.platform.get("variant"))
 
 
 def _objects(document: Object, name: str, count_max: int) -> list[Any]:

@@ -18,6 +18,8 @@ from cluster.kubelet.images.settings import Endpoint
 CONNECT_S = 10.0
 SILENT_S = 60.0
 """Give up on a server after this time without data."""
+_NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
+"""OpenSSL's reasons, depending on its version, for a plain-text response to a handshake."""
 _REDIRECTS_MAX = 5
 _REDIRECTS = (301, 302, 303, 307, 308)
 
@@ -28,6 +30,10 @@ class Unanswered(Exception):
 
 class Unreachable(Unanswered):
     """There is no way to the server: no name, no route, refused, silence, or a proxy's no."""
+
+
+class NotTls(Unanswered):
+    """The server responded to a TLS handshake in plain text."""
 
 
 @dataclass
@@ -98,6 +104,9 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
     except TimeoutError:
         raise Unreachable(f"{at.authority} does not answer") from None
     except ssl.SSLError as error:
+        if getattr(error, "reason", "") in _NOT_TLS:
+            hint = "set `plain_http: true` for the registry in --registries"
+            raise NotTls(f"{at.authority} does not use TLS: {hint}") from None
         raise Unanswered(f"{at.authority}: {error}") from None
     except (OSError, ValueError) as error:
         raise Unreachable(f"{at.authority}: {error}") from None

@@ -141,9 +141,10 @@ def _copy_manifest(
     store: ImageStore, opened: Open, entry: Descriptor, architecture: str
 ) -> Descriptor:
     document = _document(opened, _blob(entry.digest), entry)
-    if documents.is_index(document, entry.media_type):
-        chosen = documents.choose(documents.index(document), architecture)
-        return _copy_manifest(store, opened, chosen, architecture)
+    search = documents.ManifestSearch(architecture)
+    while documents.is_index(document, entry.media_type):
+        entry = search.next_after(document)
+        document = _document(opened, _blob(entry.digest), entry)
     manifest = documents.manifest(document)
     for blob in (manifest.config, *manifest.layers, entry):
         if not store.has(blob.digest):

@@ -65,16 +65,16 @@ class Puller:
         """Mirrors first. They are others' servers: the registry's own password is not for them."""
         endpoints = self._registries.endpoints(name.registry)
         for at in endpoints[:-1]:
-            yield RepositoryClient(self._seams, at, name, None)
+            yield RepositoryClient(self._seams, at, name, None, retries=0)  # The next one may work.
         yield RepositoryClient(self._seams, endpoints[-1], name, credentials)
 
     async def _pull_from(self, client: RepositoryClient, name: Reference) -> StoredImage:
         top, data = await client.manifest(name.wanted)
         document = documents.decode(data)
         found, body = top, data
-        if documents.is_index(document, top.media_type):
-            chosen = documents.choose(documents.index(document), self._architecture)
-            found, body = await client.manifest(chosen.digest)
+        search = documents.ManifestSearch(self._architecture)
+        while documents.is_index(document, found.media_type):
+            found, body = await client.manifest(search.next_after(document).digest)
             document = documents.decode(body)
         manifest = documents.manifest(document)
         if manifest.config.size_bytes > documents.DOCUMENT_SIZE_BYTES_MAX:

@@ -17,6 +17,7 @@ from cluster.kubelet.images import challenge, documents, http
 from cluster.kubelet.images.documents import Descriptor
 from cluster.kubelet.images.http import Answer, Unanswered
 from cluster.kubelet.images.names import Reference, is_digest
+from cluster.kubelet.images.retries import RETRIES, delay_s
 from cluster.kubelet.images.settings import Endpoint
 from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.images import Credentials
@@ -37,16 +38,30 @@ class RepositoryClient:
     """One repository at one endpoint, as one user; tokens are kept for its life."""
 
     def __init__(
-        self, seams: Seams, at: Endpoint, name: Reference, credentials: Credentials | None
+        self,
+        seams: Seams,
+        at: Endpoint,
+        name: Reference,
+        credentials: Credentials | None,
+        retries: int = RETRIES,
     ) -> None:
         self._seams, self._at, self._name = seams, at, name
-        self._credentials = credentials
+        self._credentials, self._retries = credentials, retries
         self._authorization = ""
         if credentials is not None and credentials.registry_token:
             self._authorization = f"Bearer {credentials.registry_token}"
 
     async def manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
         """By tag or digest. Raises RegistryError; what is not of its digest is refused."""
+        try:
+            return await self._manifest(wanted)
+        except http.NotTls:
+            if not (self._at.tls and self._at.is_tls_optional):
+                raise
+        self._at = replace(self._at, tls=False)
+        return await self._manifest(wanted)
+
+    async def _manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
         target = f"{self._base}/manifests/{wanted}"
         async with self._get(target, {"accept": _ACCEPT}) as answer:
             data = await answer.body(documents.DOCUMENT_SIZE_BYTES_MAX)
@@ -111,7 +126,7 @@ class RepositoryClient:
             sent = dict(headers)
             if self._authorization:
                 sent["authorization"] = self._authorization
-            async with http.get(self._seams.network, self._at, target, sent) as answer:
+            async with self._request(self._at, target, sent) as answer:
                 if answer.status in (200, 206):
                     yield answer
                     return
@@ -120,6 +135,21 @@ class RepositoryClient:
                 else:
                     raise await self._error(answer)
             self._authorization = await self._answer(asked)
+
+    @contextlib.asynccontextmanager
+    async def _request(
+        self, at: Endpoint, target: str, headers: Mapping[str, str]
+    ) -> AsyncIterator[Answer]:
+        """Send a GET request, and repeat it while the server is throttling or failing."""
+        clock = self._seams.clock
+        for attempt in range(self._retries + 1):
+            async with http.get(self._seams.network, at, target, headers) as response:
+                retry_after = response.headers.get("retry-after", "")
+                wait_s = delay_s(response.status, retry_after, attempt, clock.wall())
+                if wait_s is None or attempt == self._retries:
+                    yield response
+                    return
+            await clock.sleep(wait_s)
 
     async def _answer(self, asked: challenge.Challenge) -> str:
         known = self._credentials
@@ -143,9 +173,7 @@ class RepositoryClient:
         headers = {"accept": "application/json"}
         if self._credentials is not None and self._credentials.username:
             headers["authorization"] = challenge.basic(self._credentials)
-        async with http.get(
-            self._seams.network, at, f"{parts.path or '/'}?{parts.query}", headers
-        ) as got:
+        async with self._request(at, f"{parts.path or '/'}?{parts.query}", headers) as got:
             if got.status != 200:
                 raise await self._error(got)
             return await got.body(_TOKEN_SIZE_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""How a node reaches registries. Pure.
+"""How a node reaches registries. Pure, except for `check_file`.
 
     registries:
       docker.io: {mirrors: ["http://10.0.0.5:5000"]}     tried in this order, before the registry
@@ -12,8 +12,10 @@ All of it may be left out.
 
 from __future__ import annotations
 
+import ipaddress
+import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -35,6 +37,8 @@ class Endpoint:
     path: str = ""
     proxies: Mapping[str, str] = field(default_factory=dict)
     """The proxies to choose from: see `proxies`."""
+    is_tls_optional: bool = False
+    """Whether to fall back to plain HTTP if the server does not use TLS."""
 
     @property
     def authority(self) -> str:
@@ -64,7 +68,9 @@ class Registries:
         found = self._known.get(registry) or self._known.get("*") or Registry()
         scheme = "http" if found.plain_http else "https"
         server = found.server or f"{scheme}://{_HOSTS.get(registry, registry)}"
-        return [self._endpoint(url, found) for url in (*found.mirrors, server)]
+        *mirrors, own = (self._endpoint(url, found) for url in (*found.mirrors, server))
+        is_tls_optional = _is_loopback(own.host) and not (found.server or found.ca)
+        return [*mirrors, replace(own, is_tls_optional=is_tls_optional)]
 
     def _endpoint(self, url: str, like: Registry) -> Endpoint:
         found = urlsplit(url)
@@ -82,6 +88,26 @@ def parse(value: Any, proxies: Mapping[str, str] | None = None) -> Registries:
     return Registries(known, proxies)
 
 
+def check_file(value: Mapping[str, Any]) -> None:
+    """Reject mistakes in a new --registries file. Raises ValueError.
+
+    `parse` omits these checks so that clusters with such settings already saved still start.
+    """
+    parse(value)
+    for name, given in value.items():
+        if "://" in name:
+            hint = "use the bare host name, and `plain_http: true` for HTTP"
+            raise ValueError(f"registries: {name}: a key must not have a scheme; {hint}")
+        entry = given or {}
+        for key in ("plain_http", "insecure"):
+            if (flag := entry.get(key)) and str(flag).lower() not in ("true", "yes", "on", "1"):
+                raise ValueError(
+                    f"registries: {name}: {key} is {flag!r}; use true or false, unquoted"
+                )
+        if (ca := entry.get("ca")) and not os.path.isfile(str(ca)):
+            raise ValueError(f"registries: {name}: ca file {ca} does not exist; correct the path")
+
+
 def _registry(name: str, value: Any) -> Registry:
     if not isinstance(value or {}, Mapping):
         raise ValueError(f"registries: {name}: settings are wanted")
@@ -96,6 +122,13 @@ def _registry(name: str, value: Any) -> Registry:
         raise ValueError(f"registries: {name}: server is an http or https URL")
     plain, insecure = bool(value.get("plain_http")), bool(value.get("insecure"))
     return Registry(tuple(mirrors), server, plain, insecure, str(value.get("ca") or ""))
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def _is_url(text: Any) -> bool:

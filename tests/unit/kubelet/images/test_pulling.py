@@ -21,7 +21,7 @@ from registries import (
 )
 
 from actors.seams import system_seams
-from cluster.kubelet.images import credentials, settings
+from cluster.kubelet.images import credentials, documents, retries, settings
 from cluster.kubelet.images.layers import Bounds
 from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.names import parse
@@ -256,3 +256,56 @@ def test_pull_secrets_fit_by_host_and_path() -> None:
     assert users("a.b.example.com/x") == []
     assert users("busybox") == ["hub"]
     assert users("evil.com/r.example.com") == []
+
+
+def add_index(own: OwnRegistry, *entries: dict[str, Any]) -> dict[str, Any]:
+    data = json.dumps({"mediaType": documents.OCI_INDEX, "manifests": entries}).encode()
+    own.top = documents.digest_of(data)
+    own.blobs[own.top] = data
+    return {"mediaType": documents.OCI_INDEX, "digest": own.top, "size": len(data)}
+
+
+def test_nested_indexes_are_searched_up_to_a_limit(own: OwnRegistry, store: ImageStore) -> None:
+    image = {"mediaType": own.media_type, "digest": own.top, "size": len(own.blobs[own.top])}
+    other = add_index(own, image | {"platform": {"os": "windows", "architecture": "amd64"}})
+    top = add_index(own, other, add_index(own, add_index(own, image)))
+    assert pull(store, f"{own.address}/app:1", **{"*": {}}).reference.endswith(top["digest"])
+    for _ in range(20):
+        top = add_index(own, top)
+    assert "nested indexes" in failure(store, f"{own.address}/deep:1", **{"*": {}})
+
+
+def test_transient_errors_are_retried_up_to_a_limit(own: OwnRegistry, store: ImageStore) -> None:
+    own.token = "token"
+    own.rejections = {part: [(429, "0"), (503, "0")] for part in ("/manifests", "/token", "/blobs")}
+    pull(store, f"{own.address}/app:1", KNOWN, **{"*": {}})
+    assert not any(own.rejections.values())
+    own.rejections = {"/manifests": [(429, "0")] * (retries.RETRIES + 2)}
+    assert "429" in failure(store, f"{own.address}/other:1", KNOWN, **{"*": {}})
+    assert len(own.rejections["/manifests"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("status", "retry_after", "expected_s"),
+    [
+        (429, "7", 7),
+        (503, "Thu, 01 Jan 1970 00:01:50 GMT", 10),
+        (502, "soon", 2),
+        (429, "9" * 400, None),
+        (404, "1", None),
+    ],
+)
+def test_the_retry_delay_follows_retry_after(
+    status: int, retry_after: str, expected_s: float | None
+) -> None:
+    assert retries.delay_s(status, retry_after, attempt=2, wall_s=100) == expected_s
+
+
+def test_only_loopback_registries_fall_back_to_plain_http(
+    own: OwnRegistry, store: ImageStore
+) -> None:
+    pull(store, f"localhost:{own.address.rpartition(':')[2]}/app:1", **{"*": {}})
+    explicit = {"*": {"server": f"https://{own.address}"}}
+    assert "does not use TLS" in failure(store, f"{own.address}/other:1", **explicit)
+    for registry in ("192.0.2.1:5000", "localhost.example:5000"):
+        assert not settings.parse({}).endpoints(registry)[-1].is_tls_optional

@@ -19,7 +19,7 @@ from patience import Limit, seconds
 
 from actors.seams import system_seams
 from cluster.kubelet.images import packing, settings
-from cluster.kubelet.images.documents import BadImage, choose, index
+from cluster.kubelet.images.documents import BadImage, ManifestSearch
 from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.names import InvalidName, parse
 from cluster.kubelet.images.roots import InUse, Roots
@@ -149,8 +149,8 @@ def test_the_manifest_of_this_machine_is_chosen() -> None:
         return {"digest": digest, "size": 1, "platform": platform} if platform else {
             "digest": digest, "size": 1}  # fmt: skip
 
-    def chosen(*entries: dict[str, Any], architecture: str = "amd64", variant: str = "") -> str:
-        found = choose(index({"manifests": list(entries)}), architecture, variant)
+    def chosen(*entries: dict[str, Any], architecture: str = "amd64") -> str:
+        found = ManifestSearch(architecture).next_after({"manifests": list(entries)})
         return found.digest.removeprefix("sha256:")[:1]
 
     arm, amd = (
@@ -159,7 +159,7 @@ def test_the_manifest_of_this_machine_is_chosen() -> None:
     )
     other = entry(3, os="windows", architecture="amd64")
     assert chosen(other, arm, amd) == "2"
-    assert chosen(arm, amd, architecture="arm64", variant="v8") == "1"
+    assert chosen(arm, amd, architecture="arm64") == "1"
     assert chosen(entry(4), arm) == "4"
     with pytest.raises(BadImage, match="no match for platform linux/amd64"):
         chosen(arm, other)
