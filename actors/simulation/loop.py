@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from actors.computation import ComputeThreads
+
 RESOLUTION_S = 1e-9
 
 
@@ -47,4 +49,12 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Nothing sleeps that would have to be woken."""
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:  # type: ignore[override]
-        raise RuntimeError("threads are not deterministic")
+        """Run CPU-bound work inline, in no virtual time. Refuse all other threads."""
+        if not isinstance(executor, ComputeThreads):
+            raise RuntimeError("threads are not deterministic")
+        future = self.create_future()
+        try:
+            future.set_result(func(*args))
+        except Exception as error:
+            future.set_exception(error)
+        return future

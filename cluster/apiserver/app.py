@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Protocol
 
-from cluster.apiserver import deadlines, errors, pretty, request_labels, routing
+from cluster.apiserver import bodies, deadlines, errors, pretty, request_labels, routing
 from cluster.apiserver.aggregation.aggregation import Aggregation
 from cluster.apiserver.authn import impersonation
 from cluster.apiserver.authn.user import User
@@ -36,6 +36,7 @@ from cluster.apiserver.tracing.tracer import Tracer
 from cluster.http.messages import Headers, Request, Response, Stream
 from cluster.machinery import fencing, status
 from cluster.machinery.apiservices import ApiService
+from cluster.storage import offload
 
 MAX_WARNING_CHARS, MAX_WARNINGS_CHARS = 256, 4096
 """Of one warning, once all of them together are longer than the second number."""
@@ -123,17 +124,21 @@ class App:
 
     async def handle(self, request: Request) -> Response | None:
         """Never raises, except for cancellation."""
+        with offload.Scope() as scope:
+            return await self._handle(request, scope)
+
+    async def _handle(self, request: Request, scope: offload.Scope) -> Response | None:
         clock = self._context.seams.clock
         started_s = clock.now()
         target = routing.parse(request.method, request.path, request.flag)
         gave_up = False
         try:
-            response = await self._answer(request, target)
+            response = await self._answer(request, target, scope)
         except Exception as error:
             response = errors.to_response(errors.to_api_error(error), request)
             gave_up = isinstance(error, TimeoutError | Overloaded)
         if request.audit is not None:
-            request.audit.complete(response)
+            await request.audit.complete(response)
             await request.audit.settled()
         code = response.status if response is not None else 200
         if request.trace is not None:
@@ -141,7 +146,7 @@ class App:
         self._count(request, target, code, clock.now() - started_s, gave_up)
         if response is None:
             return None
-        shown = pretty.shown(request, response)
+        shown = await pretty.shown(request, response)
         return _finished(request, await compressed(request, shown) if target else shown)
 
     def _count(
@@ -157,10 +162,12 @@ class App:
         if gave_up:
             self._context.metrics.terminated(labels, code)
 
-    async def _answer(self, request: Request, target: Target | None) -> Response | None:
+    async def _answer(
+        self, request: Request, target: Target | None, scope: offload.Scope
+    ) -> Response | None:
         if not self._context.feed.loaded and not request.path.startswith(ALWAYS):
             raise _starting()
-        user, asked = await self._permitted(request, target)
+        user, asked = await self._permitted(request, target, scope)
         if target is not None and target.subresource in CONNECTS:
             return await self._served(request, target, user, FREE)
         ticket = await self._turn(request, target, asked)
@@ -200,24 +207,27 @@ class App:
             return self._page(request)
         for each in self._questions:
             if each.has(target):
-                return await each.answer(request, target, user)
+                allowed_s = deadlines.allowed_s(request)
+                answer = _accounted(request, each.answer, request, target, user)
+                return await self._deadlines.within(allowed_s, answer)
         return await self._resource(request, target, user, ticket)
 
     async def _permitted(
-        self, request: Request, target: Target | None
+        self, request: Request, target: Target | None, scope: offload.Scope
     ) -> tuple[User, attributes.Attributes]:
         """Who asks, or whom they act as; 401 or 403 if they may not."""
         security = self._security
         started_s = self._context.seams.clock.now()
         user = await self._identified(request, target)
         request.trace = self._tracer.begin(request, user, started_s)
-        asked = attributes.of_request(user, request, target)
+        scope.user = user.name
+        asked = await _attributes(user, request, target)
         await self._note(request, asked)
         if impersonation.wanted(request):
             user, constraint = await security.impersonation.of(request, asked)
             if request.audit is not None:
                 request.audit.acting_as(user, constraint)
-            asked = attributes.of_request(user, request, target)
+            asked = await _attributes(user, request, target)
         for demanded in attributes.demanded(asked):
             decision = await security.authorizer.decide(demanded)
             if request.audit is not None:
@@ -230,7 +240,7 @@ class App:
         try:
             return await self._security.authenticator.identify(request)
         except status.ApiError:
-            await self._note(request, attributes.of_request(User(""), request, target))
+            await self._note(request, await _attributes(User(""), request, target))
             raise
 
     async def _note(self, request: Request, asked: attributes.Attributes) -> None:
@@ -269,7 +279,9 @@ class App:
                 request.audit.watch_stream()
             _leave_with_stream(request, ticket)
             return await handler(call)
-        return await self._deadlines.within(deadlines.allowed_s(request), handler(call))
+        allowed_s = deadlines.allowed_s(request)
+        answer = _accounted(request, handler, call) if request.body else handler(call)
+        return await self._deadlines.within(allowed_s, answer)
 
     async def _forward(
         self,
@@ -327,6 +339,20 @@ class App:
             return False
         across = served.resource.namespaced and not target.namespace
         return not across or target.verb == "list"
+
+
+async def _attributes(user: User, request: Request, target: Target | None) -> attributes.Attributes:
+    if len(request.raw_query) <= offload.LARGE_TOKENS:
+        return attributes.of_request(user, request, target)
+    offload.mark_large()  # Long selectors are expensive to parse and to match.
+    return await offload.compute(attributes.of_request, user, request, target)
+
+
+async def _accounted(
+    request: Request, handler: Callable[..., Awaitable[Response | None]], *args: object
+) -> Response | None:
+    await bodies.account(request)
+    return await handler(*args)
 
 
 def _finished(request: Request, response: Response) -> Response:

@@ -10,15 +10,32 @@ from cluster.machinery import defaulting, kinds, meta, omitempty, status, strict
 from cluster.machinery.codec import json_codec, protobuf, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
+from cluster.storage import offload
 
 Object = dict[str, Any]
 
 IGNORE, WARN, STRICT = "Ignore", "Warn", "Strict"
 MAX_WARNINGS = 20
+DENSE_BYTES = 4096
+"""YAML, protobuf and CEL cost more per byte than JSON, so such bodies are large from this size."""
+CEL_GROUPS = (
+    "/apis/apiextensions.k8s.io/", "/apis/admissionregistration.k8s.io/", "/apis/resource.k8s.io/"
+)  # fmt: skip
 
 
 class Unfit(Exception):
     """An object is not what its kind allows; the message is that of Go's decoder."""
+
+
+async def account(request: Request) -> None:
+    """Mark the request as large if its body is expensive to process."""
+    body = request.body
+    await offload.account(body)
+    is_json = body[:1] in (b"{", b"[") and "yaml" not in request.headers.get("content-type", "")
+    has_aliases = not is_json and b"*" in body and b"&" in body
+    has_cel = request.path.startswith(CEL_GROUPS)
+    if has_aliases or ((has_cel or not is_json) and len(body) > DENSE_BYTES):
+        offload.mark_large()
 
 
 def field_validation(request: Request) -> str:

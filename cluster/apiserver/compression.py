@@ -18,8 +18,8 @@ async def compressed(request: Request, response: Response) -> Response:
     """In a thread: other requests go on meanwhile."""
     if response.size_bytes <= LEAST_BYTES or response.passed_on or not _accepts(request):
         return response
-    whole, loop = response.whole, asyncio.get_running_loop()
-    body = await loop.run_in_executor(_aside, lambda: gzip.compress(whole, LEVEL, mtime=0))
+    loop = asyncio.get_running_loop()
+    body = await loop.run_in_executor(_aside, lambda: gzip.compress(response.whole, LEVEL, mtime=0))
     headers = {**response.headers, "Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
     return Response(response.status, body, response.content_type, headers)
 

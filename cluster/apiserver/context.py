@@ -24,6 +24,7 @@ from cluster.machinery.kinds import Kind
 from cluster.machinery.printing import Printer
 from cluster.machinery.resources import Resource
 from cluster.machinery.scale import WORKLOAD, ScalePaths
+from cluster.storage import offload
 from cluster.storage.feed import Feed, Progress
 from cluster.storage.listing import Lister
 from cluster.storage.registry import Change, Registry, Validator, Written
@@ -124,10 +125,12 @@ class Call:
             self.resource, accepted, include, now_s, printer or self.served.printer
         )
 
-    def read_body(self) -> Object:
+    async def read_body(self) -> Object:
         """The body as an object of this resource: checked, pruned, with defaults."""
         resource = self.resource
-        return bodies.read(self.request, resource.api_version, resource.kind, self.served.form)
+        return await offload.compute(
+            bodies.read, self.request, resource.api_version, resource.kind, self.served.form
+        )
 
     async def admit(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run the mutating phase of admission over a write."""
@@ -141,8 +144,9 @@ class Call:
         """Run the validating phase over what is about to be stored, then warn of it."""
         review = self._review(operation, new, old)
         await self.context.admission.validate(review)
-        for text in warnings.of(new, old) if new and not self.target.subresource else ():
-            review.warn(text)
+        if new and not self.target.subresource:
+            for text in await offload.compute(warnings.of, new, old):
+                review.warn(text)
 
     async def update(self, change: Change, *, leaves_old: bool = False) -> Written:
         """Change the object that the path names, or a subresource of it."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from cluster.apiserver.negotiation import PROTOBUF, YAML, plain_encoding
 from cluster.http.messages import Request, Response, chunk
+from cluster.machinery import limits
 from cluster.machinery.codec import json_codec, partial, protobuf, yaml_codec
 from cluster.machinery.meta import Object
 
@@ -16,7 +17,9 @@ def encode(obj: Object, encoding: str) -> bytes:
     """One object or list; BadRequest if it has no protobuf form and that is asked for."""
     if encoding == PROTOBUF:
         return partial.encode(obj) if partial.is_partial(obj) else protobuf.encode(obj)
-    return yaml_codec.encode(obj) if encoding == YAML else json_codec.encode(obj)
+    if encoding == YAML and not limits.indents_excessively(obj):
+        return yaml_codec.encode(obj)
+    return json_codec.encode(obj)  # JSON is also valid YAML, and has no indentation.
 
 
 def event(type_: str, obj: Object, encoding: str) -> bytes:

@@ -25,6 +25,8 @@ def to_api_error(error: Exception) -> ApiError:
         return error
     if isinstance(error, machinery.PatchError):
         return status.failure(422, "Invalid", f"{REJECTED}: {error}")
+    if isinstance(error, machinery.TooLarge):
+        return status.request_entity_too_large(str(error))
     if isinstance(error, machinery.MachineryError | Unfit):
         return status.bad_request(str(error))
     if isinstance(error, store.StoreError):

@@ -8,6 +8,9 @@ import orjson
 
 from cluster.apiserver.negotiation import JSON
 from cluster.http.messages import Request, Response
+from cluster.machinery import limits
+from cluster.machinery.codec import json_codec
+from cluster.storage import offload
 
 PROGRAMS = ("curl", "Wget", "Mozilla/5.0")
 OBJECTS = ("/api", "/version")
@@ -20,12 +23,20 @@ def wanted(request: Request) -> bool:
     return request.headers.get("user-agent", "").startswith(PROGRAMS)
 
 
-def shown(request: Request, response: Response) -> Response:
+async def shown(request: Request, response: Response) -> Response:
     """The answer, indented if that is wanted."""
     if not wanted(request) or not request.path.startswith(OBJECTS):
         return response
     plain = response.content_type.partition(";")[0] == JSON
     if response.passed_on or not plain or not response.size_bytes:
         return response
-    body = orjson.dumps(orjson.loads(response.whole), option=orjson.OPT_INDENT_2)
+    large = response.size_bytes > offload.LARGE_BYTES or offload.is_large(response.whole)
+    return await offload.compute_if(large, _indented, response)
+
+
+def _indented(response: Response) -> Response:
+    value = json_codec.loads(response.whole)
+    if limits.indents_excessively(value):
+        return response
+    body = orjson.dumps(value, option=orjson.OPT_INDENT_2)
     return dataclasses.replace(response, body=body + b"\n", rest=())

@@ -6,7 +6,7 @@ that accept the same form share the frames, whatever the encoding.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
 from cluster.apiserver import encodings
@@ -15,9 +15,12 @@ from cluster.http.messages import Response, chunk
 from cluster.machinery import printing, resources, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.resources import Resource
+from cluster.storage import offload
 from cluster.storage.entry import Entry
 from cluster.storage.listing import Page
 
+JOINED_INLINE_BYTES = 16 * 1024 * 1024
+"""Plain JSON lists are only copied, so they move to a worker thread much later."""
 TABLE = "Table"
 PARTIAL = "PartialObjectMetadata"
 PARTIAL_LIST = "PartialObjectMetadataList"
@@ -44,25 +47,41 @@ class ResponseEncoder:
 
     # -- whole answers -----------------------------------------------------------------------
 
-    def one(self, data: bytes, code: int = 200) -> Response:
-        """One object."""
+    @property
+    def transcodes(self) -> bool:
+        """Whether stored objects must be decoded to produce the response."""
+        return bool(self.wanted.shape) or self.wanted.encoding != JSON
+
+    async def one(self, data: bytes, code: int = 200) -> Response:
+        """Encode one object."""
+        if not self.transcodes:
+            return Response(code, data, self.wanted.content_type)
+        return await offload.compute_if(offload.is_large(data), self._one, data, code)
+
+    async def many(self, page: Page) -> Response:
+        """Encode a list."""
+        size = sum(len(entry.data) for entry in page.entries)
+        limit = offload.LARGE_BYTES // 4 if self.transcodes else JOINED_INLINE_BYTES
+        return await offload.compute_if(size > limit, self._many, page)
+
+    def _one(self, data: bytes, code: int) -> Response:
         if self.wanted.shape == TABLE:
-            return self._encoded(code, self._table([json_codec.decode(data)], {}))
+            objects = [json_codec.decode(data)]
+            return self._encoded(code, self._table(objects, {"resourceVersion": _version(objects)}))
         if self.wanted.shape == PARTIAL:
             return self._encoded(code, self._partial(json_codec.decode(data)))
         if self.wanted.shape:
             raise status.not_acceptable(("application/json",))
         return self._bytes(code, data)
 
-    def many(self, page: Page) -> Response:
-        """A list."""
+    def _many(self, page: Page) -> Response:
         list_meta: dict[str, Any] = {"resourceVersion": str(page.revision)}
         if page.continue_:
             list_meta["continue"] = page.continue_
         if page.remaining:
             list_meta["remainingItemCount"] = page.remaining
         if self.wanted.shape == TABLE:
-            return self._encoded(200, self._table([e.decode() for e in page.entries], list_meta))
+            return self._encoded(200, self._table(map(Entry.decode, page.entries), list_meta))
         if self.wanted.shape:
             return self._encoded(200, self._partial_list(page.entries, list_meta))
         return self._items([e.data for e in page.entries], list_meta)
@@ -89,13 +108,13 @@ class ResponseEncoder:
             return [item[1:] for item in items]
         return [item[len(head) if item.startswith(head) else 1 :] for item in items]
 
-    def _table(self, objects: Sequence[Any], list_meta: dict[str, Any]) -> dict[str, Any]:
+    def _table(self, objects: Iterable[Any], list_meta: dict[str, Any]) -> dict[str, Any]:
         return printing.table(
             self.resource,
             objects,
             self.now_s,
             include_object=self._include,
-            list_meta=list_meta or {"resourceVersion": _version(objects)},
+            list_meta=list_meta,
             api_version=self._meta_version,
             found=self._printer,
         )

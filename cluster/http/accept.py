@@ -5,6 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 
+MAX_CHARS = 8192
+"""The rest of a longer header is ignored."""
+
 
 @dataclass(frozen=True, slots=True)
 class MediaType:
@@ -21,7 +24,7 @@ class MediaType:
 def parse_accept(header: str) -> tuple[MediaType, ...]:
     """Clauses, most wanted first (q, then order); clauses with q=0 are dropped."""
     clauses: list[tuple[float, int, MediaType]] = []
-    for position, text in enumerate(header.split(",")):
+    for position, text in enumerate(header[:MAX_CHARS].split(",")):
         clause, quality = _clause(text)
         if clause.name and quality > 0:
             clauses.append((-quality, position, clause))

@@ -174,11 +174,12 @@ class HttpConnection(asyncio.Protocol):
         if known is None:
             self._headers[key] = text
             return
-        self._headers[key] = f"{known}, {text}"
         self._repeated.setdefault(key, [known]).append(text)
 
     def on_headers_complete(self) -> None:
         self._in_body = True
+        for key, values in self._repeated.items():  # Joining at each repetition is quadratic.
+            self._headers[key] = ", ".join(values)
         length = self._headers.get("content-length", "0")
         flows = self._flows(self._url.decode("latin-1").partition("?")[0])
         if flows and (length != "0" or "transfer-encoding" in self._headers):
@@ -259,6 +260,8 @@ class HttpConnection(asyncio.Protocol):
                 if self._told_to_close or not keep_alive or self._stopping:
                     self._close()
                     return
+                if self._queue:
+                    await asyncio.sleep(0)  # Pipelined requests must not starve other connections.
         except Exception:
             self._transport.abort()  # the client must not wait for ever
             raise

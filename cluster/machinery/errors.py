@@ -11,6 +11,10 @@ class BadRequest(MachineryError):
     """The bytes, text or parameters are malformed (HTTP 400)."""
 
 
+class TooLarge(MachineryError):
+    """An object exceeds a limit of `limits` (HTTP 413)."""
+
+
 class PatchError(MachineryError):
     """A patch cannot be applied to this document (HTTP 422)."""
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from cluster.machinery import limits
 from cluster.machinery.resources import Resource
 
 Status = dict[str, Any]
@@ -53,12 +54,21 @@ class ResourceVersionTooLarge(ApiError):
 
 
 def failure(code: int, reason: str, message: str, details: Status | None = None) -> ApiError:
-    """An error with any code and reason."""
+    """Build an error with any code and reason. Long texts and lists of causes are shortened."""
+    message = limits.shortened(message, limits.MAX_MESSAGE_CHARS)
     status: Status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure"}
     status |= {"message": message, "reason": reason}
     if details:
-        status["details"] = {k: v for k, v in details.items() if v not in ("", None, [])}
+        status["details"] = {k: _bounded(v) for k, v in details.items() if v not in ("", None, [])}
     return ApiError(status | {"code": code})
+
+
+def _bounded(detail: Any) -> Any:
+    if isinstance(detail, list):
+        return [_bounded(cause) for cause in detail[: limits.MAX_CAUSES]]
+    if isinstance(detail, dict):
+        return {key: _bounded(value) for key, value in detail.items()}
+    return limits.shortened(detail, limits.MAX_CAUSE_CHARS) if isinstance(detail, str) else detail
 
 
 def success(details: Status | None = None) -> Status:
@@ -110,7 +120,10 @@ def causes_of(causes: Iterable[Cause]) -> list[Status]:
 def invalid(kind: str, name: str, causes: Sequence[Cause]) -> ApiError:
     """422: `kind` is the group kind ("Deployment.apps", "Pod"); causes name the fields."""
     plain, _, group = kind.partition(".")
+    causes, omitted = causes[: limits.MAX_CAUSES], len(causes) - limits.MAX_CAUSES
     texts = list(dict.fromkeys(str(cause) for cause in causes))
+    if omitted > 0:
+        texts.append(f"and {omitted} more errors")
     text = texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
     message = f'{kind} "{name}" is invalid' + (f": {text}" if texts else "")
     details = {"name": name, "group": group, "kind": plain, "causes": causes_of(causes)}

@@ -5,65 +5,53 @@ Each type is compiled once into a tree of what may stand where; scalars need no 
 
 from __future__ import annotations
 
-import json
 import re
+from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from cluster.machinery import nulls, schema
+from cluster.machinery import limits, nulls, schema
+from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.typecheck import check_types
 
 __all__ = ["check", "check_types", "duplicate_fields", "prune"]
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class _Struct:
-    """The fields of a type; those with structs below have a `_Below`."""
+    """The fields of a type. `below` has the container ("[]", "{}" or "") and the type name of
+    each field that holds structs; a name rather than a `_Struct`, since types are recursive."""
 
     fields: frozenset[str]
-    below: dict[str, tuple[str, _Struct]] = field(default_factory=dict)
+    below: dict[str, tuple[str, str]]
+
+
+def _is_struct(type_name: str) -> bool:
+    definition = schema.find(type_name)
+    return definition is not None and not definition.scalar
 
 
 @cache
 def _struct(type_name: str) -> _Struct | None:
-    """None for scalars and for types whose content is anybody's."""
-    definition = schema.find(type_name)
-    return (
-        None if definition is None or definition.scalar else _Struct(frozenset(definition.fields))
-    )
-
-
-@cache
-def _filled(type_name: str) -> _Struct | None:
-    """As `_struct`, with what lies below; a type may contain itself."""
-    struct = _struct(type_name)
-    if struct is None or struct.below:
-        return struct
-    for name, entry in schema.definition(type_name).fields.items():
-        inner = _struct(entry.element)
-        if inner is not None:
-            struct.below[name] = (entry.type[:2] if entry.is_list or entry.is_map else "", inner)
-            _SOURCES[id(inner)] = entry.element
-    return struct
-
-
-_SOURCES: dict[int, str] = {}
-"""The type of each struct, so that it is filled when it is first walked into."""
-
-
-def _ready(struct: _Struct) -> _Struct:
-    if not struct.below and id(struct) in _SOURCES:
-        _filled(_SOURCES[id(struct)])
-    return struct
+    """Return None for scalars and for types with arbitrary content."""
+    if not _is_struct(type_name):
+        return None
+    fields = schema.definition(type_name).fields
+    below = {
+        name: (entry.type[:2] if entry.is_list or entry.is_map else "", entry.element)
+        for name, entry in fields.items()
+        if _is_struct(entry.element)
+    }
+    return _Struct(frozenset(fields), below)
 
 
 def check(obj: Mapping[str, Any], type_name: str) -> list[str]:
     """`unknown field "spec.foo"` for each field that the type has not, with its path."""
     found: list[str] = []
-    struct = _filled(type_name)
+    struct = _struct(type_name)
     if struct is not None:
         _find_unknown(obj, struct, "", found, drop=False)
     return [f'unknown field "{path}"' for path in found]
@@ -77,7 +65,7 @@ def prune(obj: dict[str, Any], type_name: str) -> None:
 
 def drop_unknown(obj: dict[str, Any], type_name: str) -> None:
     """In place: drop every field that the type has not."""
-    struct = _filled(type_name)
+    struct = _struct(type_name)
     if struct is not None:
         _find_unknown(obj, struct, "", [], drop=True)
 
@@ -87,18 +75,21 @@ def _find_unknown(obj: Any, struct: _Struct, path: str, found: list[str], drop: 
         return
     if not obj.keys() <= struct.fields:
         for name in sorted(obj.keys() - struct.fields):
-            found.append(path + name)
+            if len(found) < limits.MAX_CAUSES:
+                found.append(path + name)
             if drop:
                 del obj[name]
-    below = struct.below or _ready(struct).below
+    below = struct.below
     for name, value in obj.items():
         if name in below and value:
             _descend(value, *below[name], path + name, found, drop)
 
 
 def _descend(
-    value: Any, container: str, struct: _Struct, path: str, found: list[str], drop: bool
+    value: Any, container: str, type_name: str, path: str, found: list[str], drop: bool
 ) -> None:
+    struct = _struct(type_name)
+    assert struct is not None
     if container == "[]" and isinstance(value, list):
         for at, item in enumerate(value):
             _find_unknown(item, struct, f"{path}[{at}].", found, drop)
@@ -119,12 +110,18 @@ def _marked(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     obj = _Marked(pairs)
     obj.repeated = ()
     if len(obj) < len(pairs):
-        names = [name for name, _ in pairs]
-        obj.repeated = tuple(dict.fromkeys(n for n in names if names.count(n) > 1))
+        counts = Counter(name for name, _ in pairs)
+        obj.repeated = tuple(name for name, count in counts.items() if count > 1)
     return obj
 
 
 _KEY_ENDS = re.compile(rb'"\s*:')
+
+
+def _key_ends(body: bytes) -> int:
+    if len(body) > json_codec.MAX_ORJSON_TOKENS:  # `findall` would hold the GIL for too long.
+        return sum(1 for _ in _KEY_ENDS.finditer(body))
+    return len(_KEY_ENDS.findall(body))
 
 
 def _keys(value: Any) -> int:
@@ -146,10 +143,10 @@ def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
     `value`: what it was decoded to, if that is known: where it has as many keys as the text seems
     to have (strings may look like more), there are no duplicates and no second parser is needed.
     """
-    if value is not None and len(_KEY_ENDS.findall(body)) == _keys(value):
+    if value is not None and _key_ends(body) == _keys(value):
         return []
     try:
-        value = json.loads(body, object_pairs_hook=_marked)
+        value = json_codec.python_decoder(object_pairs_hook=_marked).decode(body.decode())
     except (ValueError, RecursionError) as error:
         raise BadRequest(f"invalid JSON: {error}") from error
     found: list[str] = []
@@ -158,8 +155,11 @@ def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
 
 
 def _find_repeated(value: Any, path: str, found: list[str]) -> None:
+    if len(found) >= limits.MAX_CAUSES:
+        return
+    path = limits.shortened(path, limits.MAX_CAUSE_CHARS)
     if isinstance(value, _Marked):
-        found.extend(path + name for name in value.repeated)
+        found.extend(path + name for name in value.repeated[: limits.MAX_CAUSES])
         for name, item in value.items():
             if isinstance(item, dict | list):
                 _find_repeated(

@@ -125,8 +125,9 @@ def _struct_checker(type_: str) -> Checker:
                 found.append(_wrong(value, type_, struct, path))
             return
         if not fields:  # on first use, since a type may contain itself
-            for name, field in schema.definition(type_).fields.items():
-                fields[name] = _PLAIN.get(field.type), _checker(field.type)
+            declared = schema.definition(type_).fields.items()
+            # One update, so that another thread never sees only some of the fields.
+            fields.update({name: (_PLAIN.get(f.type), _checker(f.type)) for name, f in declared})
         prefix = path + "." if path else ""
         for name, item in value.items():
             if name in fields and item is not None:

@@ -15,7 +15,7 @@ from cluster.machinery.resources import Resource
 from cluster.storage import views
 from cluster.storage.entry import Change, Entry, FieldsOf, read
 from cluster.storage.selection import Selection
-from cluster.storage.watcher import Batch, Deliver, Watcher
+from cluster.storage.watcher import Batch, Deliver, Watcher, pieces
 
 WINDOW_CHANGES = 4096
 SHARED_BATCHES = 32
@@ -41,7 +41,7 @@ class ResourceCache:
         self._window_size = window
         self._watchers: dict[Watcher, None] = {}
         self._selections: WeakValueDictionary[Selection, Selection] = WeakValueDictionary()
-        self._batches: dict[tuple[int, int, int], tuple[Selection, Batch]] = {}
+        self._batches: dict[tuple[int, int, int], tuple[Selection, Batch, int]] = {}
         self.first_sequence = self.end_sequence = 0
         self.floor = 0
         self.changed_revision = 0
@@ -186,21 +186,24 @@ class ResourceCache:
             newer += 1
         return self.end_sequence - newer
 
-    def batch(self, start: int, end: int, selection: Selection) -> Batch:
+    def batch(self, start: int, end: int, selection: Selection) -> tuple[Batch, int]:
         """What a selection shows of a piece of the window; shared by all who ask for the same.
 
+        Also returns the sequence number after the batch: large changes end it before `end`.
         `selection` is that of a watcher: equal ones are the same object.
         """
         place = (start, end, id(selection))
         found = self._batches.get(place)
         if found is not None:
-            return found[1]
+            return found[1], found[2]
         if len(self._batches) >= SHARED_BATCHES:
             self._batches.clear()
         changes = self.changes_from(start, end - start)
-        batch = Batch(selection.chosen(changes), changes[-1].revision)
-        self._batches[place] = selection, batch  # which keeps the selection, and so its id
-        return batch
+        if len(changes) > 1:
+            changes = next(pieces(changes, lambda change: change.size_bytes))
+        batch, end = Batch(selection.chosen(changes), changes[-1].revision), start + len(changes)
+        self._batches[place] = selection, batch, end  # which keeps the selection, and so its id
+        return batch, end
 
     def changes_from(self, sequence: int, limit: int) -> Sequence[Change]:
         """Changes of the window, oldest first."""

@@ -11,7 +11,9 @@ from typing import Any
 
 import orjson
 
+from cluster.machinery import limits
 from cluster.machinery.codec import json_codec
+from cluster.machinery.errors import TooLarge
 
 Object = dict[str, Any]
 
@@ -28,9 +30,35 @@ def encode(obj: Object) -> bytes:
     return json_codec.escaped(orjson.dumps(ordered))
 
 
+def encode_bounded(obj: Object, previous_bytes: int = 0) -> bytes:
+    """Encode an object for a write. Raises TooLarge.
+
+    Like kube-apiserver, drop managedFields if the object only fits without them. An object that
+    was stored before the limits existed can be updated as long as it does not grow.
+    """
+    data = encode(obj)
+    if len(data) <= previous_bytes or _excess(obj, data) is None:
+        return data
+    obj["metadata"].pop("managedFields", None)
+    data = encode(obj)
+    if len(data) > previous_bytes and (error := _excess(obj, data)) is not None:
+        raise error
+    return data
+
+
+def _excess(obj: Object, data: bytes) -> TooLarge | None:
+    if len(data) <= limits.MAX_VALUES:  # Every value takes at least one byte.
+        return None
+    subject = f'{obj["kind"]} "{obj["metadata"].get("name", "")}"'
+    if len(data) > limits.MAX_OBJECT_BYTES:
+        most = limits.MAX_OBJECT_BYTES
+        return TooLarge(f"{subject} has {len(data)} bytes, the limit is {most}; split it")
+    return limits.too_many_values(subject) if limits.has_too_many_values(obj) else None
+
+
 def decode(data: bytes) -> Object:
     """An object from its stored or its spliced form."""
-    obj: Object = orjson.loads(data)
+    obj: Object = json_codec.loads(data)
     return obj
 
 
@@ -43,7 +71,7 @@ def copied(obj: Object) -> Object:
     if not metadata or "managedFields" not in metadata:
         return decode(orjson.dumps(obj))
     rest = {k: v for k, v in metadata.items() if k != "managedFields"}
-    new: Object = orjson.loads(orjson.dumps({**obj, "metadata": rest}))
+    new = decode(orjson.dumps({**obj, "metadata": rest}))
     new["metadata"]["managedFields"] = metadata["managedFields"]
     return new
 

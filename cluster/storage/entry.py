@@ -52,6 +52,11 @@ class Change:
         self._frames: dict[Hashable, bytes] = {}
         self._gone: bytes | None = None
 
+    @property
+    def size_bytes(self) -> int:
+        """The size of the larger of the two versions."""
+        return max(len(each.data) for each in (self.entry, self.previous) if each is not None)
+
     def subject(self, type_: EventType) -> bytes:
         """The object that an event of this type shows."""
         if type_ != "DELETED":

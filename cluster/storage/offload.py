@@ -1,29 +1,146 @@
-"""Runs users' CEL without blocking the event loop: what takes long continues in a thread."""
+"""Keeps the CPU-bound steps of large requests off the event loop.
+
+A request is marked as large when it meets a large body or object (`account`). From then on
+`compute` runs each step in a worker thread; for all other requests it is a plain call. A step may
+change objects that belong to its request, but must not use seams, asyncio or the watch cache.
+
+Each user occupies at most one worker thread, and has at most one huge write in progress. The
+second rule bounds the memory that one user's decoded objects take.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
+from functools import partial
+from typing import Any, ParamSpec, TypeVar
+from weakref import WeakValueDictionary
 
+from actors.computation import Computation, ComputeThreads
 from cluster.machinery.cel.time_slice import TimeSlice, TimeSliceExceeded
+from cluster.machinery.codec import json_codec
 
 T = TypeVar("T")
+P = ParamSpec("P")
 
-_aside = ThreadPoolExecutor(1, "lengthy")
-"""One thread: it shares the interpreter with the event loop."""
+THREADS = 4
+LARGE_BYTES, LARGE_TOKENS = 64 * 1024, 4000
+"""JSON below both limits is processed within tens of milliseconds, whatever it contains."""
+HUGE_BYTES = 256 * 1024
+
+_threads = ComputeThreads(THREADS, "offload")
+_locks: WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str, str], asyncio.Lock]
+_locks = WeakValueDictionary()
 
 
-async def run(work: Callable[[], T]) -> T:
-    """The result of `work`, which evaluates CEL: here if that is quick, else in a thread.
+def _lock(purpose: str, user: str) -> asyncio.Lock:
+    return _locks.setdefault((asyncio.get_running_loop(), purpose, user), asyncio.Lock())
 
-    `work` may run twice, so it must not change anything that it has not made itself.
+
+class Scope:
+    """The offloading state of one request, or of one pass of a background loop."""
+
+    __slots__ = ("_huge_write", "_may_reserve", "_token", "large", "user")
+
+    def __init__(self, user: str = "") -> None:
+        self.user, self.large = user, False
+        self._may_reserve = True
+        self._huge_write: asyncio.Lock | None = None
+
+    def __enter__(self) -> Scope:
+        self._token = _scope.set(self)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _scope.reset(self._token)
+        self._may_reserve = False  # A task that the request started may outlive it.
+        if self._huge_write is not None:
+            self._huge_write.release()
+
+    async def reserve(self) -> None:
+        """Wait for the user's other huge writes, and block new ones until this scope exits."""
+        if not self._may_reserve:
+            return
+        self._may_reserve = False
+        lock = _lock("huge write", self.user)
+        await lock.acquire()
+        self._huge_write = lock
+
+
+_scope: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("offload", default=None)
+
+
+def is_large(data: bytes) -> bool:
+    """Return whether processing this JSON text could block the event loop noticeably."""
+    if len(data) <= LARGE_TOKENS:
+        return False
+    return len(data) > LARGE_BYTES or json_codec.tokens(data) > LARGE_TOKENS
+
+
+def mark_large() -> None:
+    """Run the remaining steps of the current request in a worker thread."""
+    if (scope := _scope.get()) is not None:
+        scope.large = True
+
+
+async def account(data: bytes) -> None:
+    """Record that the current request is about to decode this body or object in order to write."""
+    if is_large(data) and (scope := _scope.get()) is not None:
+        scope.large = True
+        if len(data) > HUGE_BYTES:
+            await scope.reserve()
+
+
+async def compute(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call `work`: in a worker thread if the current request is large, otherwise inline."""
+    scope = _scope.get()
+    if scope is None or not scope.large:
+        return work(*args, **kwargs)
+    return await in_thread(partial(work, *args, **kwargs))
+
+
+async def compute_if(large: bool, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """Call `work`: in a worker thread if `large`, otherwise inline."""
+    if not large:
+        return work(*args, **kwargs)
+    return await in_thread(partial(work, *args, **kwargs))
+
+
+async def evaluate(work: Callable[[], T]) -> T:
+    """Like `compute`, but also move to a worker thread if CEL in `work` turns out to be expensive.
+
+    `work` may run twice, so it must not change anything that it has not created itself.
     """
+    scope = _scope.get()
+    if scope is None or not scope.large:
+        try:
+            with TimeSlice():
+                return work()
+        except TimeSliceExceeded:
+            pass
+    return await in_thread(work)
+
+
+async def in_thread(work: Callable[[], T]) -> T:
+    """Run `work` in a worker thread. Cancelling the caller interrupts the work."""
+    scope, context = _scope.get(), contextvars.copy_context()
+    context.run(json_codec.YIELD_GIL.set, True)
+    computation = Computation(partial(context.run, work))
+    turn = _lock("thread", "" if scope is None else scope.user)
+
+    def finished(future: asyncio.Future[Any]) -> None:
+        turn.release()
+        if not future.cancelled():
+            future.exception()  # After a cancellation no caller retrieves `Interrupted`.
+
+    await turn.acquire()
+    running = asyncio.get_running_loop().run_in_executor(_threads, computation)
+    running.add_done_callback(finished)
     try:
-        with TimeSlice():
-            return work()
-    except TimeSliceExceeded:
-        context = contextvars.copy_context()
-        return await asyncio.get_running_loop().run_in_executor(_aside, context.run, work)
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        computation.interrupt()
+        raise
+    finally:
+        del running  # The future holds the exception, whose traceback holds this frame.

@@ -92,7 +92,13 @@ class Written(NamedTuple):
 
 
 async def _of_copy(change: Change, old: Object) -> Object:
-    return await change(encoding.copied(old))
+    return await change(await offload.compute(encoding.copied, old))
+
+
+def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
+    if new == old:  # A different order of keys is not a change.
+        return encoding.encode(old)
+    return encoding.encode_bounded(new, previous_bytes)
 
 
 @dataclass(frozen=True)
@@ -186,8 +192,9 @@ class Registry:
 
     async def _load(self, current: Stored) -> Object:
         """The object as this resource's version shows it; the caller may change it."""
+        await offload.account(current.stored)
         (data,) = await self.form.load([current.stored])
-        return Stored(current.revision, data).decode()
+        return await offload.compute(Stored(current.revision, data).decode)
 
     # -- creating ----------------------------------------------------------------------------
 
@@ -199,7 +206,7 @@ class Registry:
         fill_system_metadata(obj, new_uid(seams), seams.clock.wall())
         prefix = "" if obj["metadata"].get("name") else obj["metadata"].get("generateName", "")
         for attempt in range(NAME_ATTEMPTS):
-            new = encoding.copied(obj) if prefix else obj
+            new = await offload.compute(encoding.copied, obj) if prefix else obj
             if prefix:
                 new["metadata"]["name"] = prefix[:58] + name_suffix(seams)
             try:
@@ -211,15 +218,19 @@ class Registry:
         raise AssertionError("unreachable")
 
     async def _create(self, obj: Object, dry_run: bool, validate: Validator) -> Written:
-        self.strategy.prepare_create(obj)
+        await offload.compute(self.strategy.prepare_create, obj)
         name = obj["metadata"].get("name", "")
         pristine = obj
         for attempt in range(WRITE_ATTEMPTS):
-            obj = encoding.copied(pristine) if self.strategy.assigns else pristine
+            obj = (
+                await offload.compute(encoding.copied, pristine)
+                if self.strategy.assigns
+                else pristine
+            )
             checks = await self._env.guard.check(self.resource, obj, fresh=attempt > 0)
             await self._assign(obj, None, attempt)
             created = partial(self.strategy.validate_create, obj)
-            self._refuse_invalid(name, await offload.run(created))
+            self._refuse_invalid(name, await offload.evaluate(created))
             if attempt == 0:
                 await validate(obj, None)
             written = await self._try_create(obj, pristine, checks, dry_run)
@@ -235,7 +246,7 @@ class Registry:
         wanted = self.strategy.claims(obj)
         self._refuse_invalid(name, self._env.allocator.out_of_range(wanted))
         compares, ops = claiming.operations({}, wanted, self._claimed_by(key))
-        data = encoding.encode(obj)
+        data = await offload.compute(encoding.encode_bounded, obj)
         reads: list[Op] = [Range(key), *(Range(c.encode()) for c in wanted)]
         put = await self._put(key, await self.form.dump(data))
         compares = [Compare(key, "create", "=", 0), *checks, *compares]
@@ -383,23 +394,25 @@ class Registry:
         """(new, old, whether the new one must be removed) after strategy and validation."""
         old = await self._load(current)
         new = await change(old)
+        await offload.compute(self._prepare_update, new, old, subresource, self.now_s())
+        await self._assign(new, old, attempt)
+        await offload.compute(apply.settle, new, old)
+        name = old["metadata"]["name"]
+        if subresource != "binding":
+            updated = partial(self.strategy.validate_update, new, old, subresource)
+            self._refuse_invalid(name, await offload.evaluate(updated))
+        held = self.strategy.claims(old)
+        added = {k: v for k, v in self.strategy.claims(new).items() if k not in held}
+        self._refuse_invalid(name, self._env.allocator.out_of_range(added))
+        await validate(new, old)
+        return new, old, deletion.is_finished(new, self.strategy)
+
+    def _prepare_update(self, new: Object, old: Object, subresource: str, now_s: float) -> None:
         equality.align(old, new)
         self._check_identity(new, old)
         keep_system_metadata(new, old)
         self.strategy.prepare(new, old, subresource)
-        self.strategy.stamp(new, old, self.now_s())
-        await self._assign(new, old, attempt)
-        apply.settle(new, old)
-        name = old["metadata"]["name"]
-        if subresource != "binding":
-            updated = partial(self.strategy.validate_update, new, old, subresource)
-            self._refuse_invalid(name, await offload.run(updated))
-        added = {
-            k: v for k, v in self.strategy.claims(new).items() if k not in self.strategy.claims(old)
-        }
-        self._refuse_invalid(name, self._env.allocator.out_of_range(added))
-        await validate(new, old)
-        return new, old, deletion.is_finished(new, self.strategy)
+        self.strategy.stamp(new, old, now_s)
 
     def _check_identity(self, new: Object, old: Object) -> None:
         """409 for another version or another incarnation than the one the client has seen."""
@@ -428,7 +441,7 @@ class Registry:
         name = old["metadata"]["name"]
         key = self.key(old["metadata"].get("namespace", ""), name).encode()
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
-        data = encoding.encode(old if new == old else new)  # the order of keys is no change
+        data = await offload.compute(_encoded_update, new, old, len(current.stored))
         stored = await self.form.dump(data)
         guessed = not certain and data == current.stored  # a guess is in the version shown
         stale = isinstance(current.stored, Stale)  # written anew, though it says the same

@@ -13,7 +13,7 @@ class StoredForm:
     """From and to stored bytes (`encoding.encode`): without a resourceVersion."""
 
     def load_now(self, stored: bytes) -> bytes | None:
-        """The object in this version; None if that takes a call of a webhook."""
+        """The object in this version; None if that needs a webhook or a worker thread."""
         return stored
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:

@@ -9,8 +9,8 @@ all that is left to do for each of them is to write bytes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, TypeVar
 
 from cluster.machinery import status
 from cluster.storage.entry import Change, EventType
@@ -22,6 +22,21 @@ if TYPE_CHECKING:
 Make = Callable[[str, bytes], bytes]
 MAX_BATCH = 64
 """Changes looked at in one go, so that one watcher does not hold up the others."""
+PIECE_BYTES = 1024 * 1024
+T = TypeVar("T")
+
+
+def pieces(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+    """Split items into lists that end with the item that reaches `PIECE_BYTES`."""
+    piece, total = list[T](), 0
+    for item in items:
+        piece.append(item)
+        total += size_bytes(item)
+        if total >= PIECE_BYTES:
+            yield piece
+            piece, total = [], 0
+    if piece:
+        yield piece
 
 
 class Batch:
@@ -33,6 +48,10 @@ class Batch:
         """`revision`: that of the last change that was looked at."""
         self.selected, self.revision = selected, revision
         self._joined: dict[Hashable, bytes] = {}
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(change.size_bytes for _, change in self.selected)
 
     def joined(self, form: Hashable, make: Make) -> bytes:
         """All events framed in a form, as one piece of bytes; made on first use."""
@@ -78,7 +97,7 @@ class Watcher:
             return
         while not self.caught_up and self._ready():
             end = min(self._cache.end_sequence, self.sequence + MAX_BATCH)
-            self._take(self._cache.batch(self.sequence, end, self.selection), end)
+            self._take(*self._cache.batch(self.sequence, end, self.selection))
 
     def _take(self, batch: Batch, end: int) -> None:
         if self._future:

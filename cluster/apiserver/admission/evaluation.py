@@ -144,7 +144,7 @@ class Evaluation:
         for _ in range(MAX_QUESTIONS):
             attempt = _Attempt(expression.program, self.variables, left)
             try:
-                found = await offload.run(attempt)
+                found = await offload.evaluate(attempt)
             except _Unanswered as question:
                 self._answers[question.query] = await self._ask(question.query)
                 continue

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import islice
 
 from cluster.apiserver.admission.chain import Review
-from cluster.machinery import quantity, status
+from cluster.machinery import limits, quantity, status
 from cluster.machinery.meta import Object
 from cluster.machinery.quota import pods
+from cluster.storage import offload
 
 ListRanges = Callable[[str], Sequence[Object]]
 """The limit ranges of a namespace."""
@@ -27,14 +29,15 @@ class LimitRanger:
             return
         for found in self._ranges(review.namespace):
             for item in _items(found, "Container"):
-                _default(pod, item)
+                await offload.compute(_default, pod, item)
 
     async def check(self, review: Review) -> None:
         pod, claim = review.creates("pods") or _resized(review), _claim(review)
         if pod is None and claim is None:
             return
         for found in self._ranges(review.namespace):
-            problems = list(_pod(pod, found) if pod is not None else _storage(claim, found))
+            checks = _pod(pod, found) if pod is not None else _storage(claim, found)
+            problems = await offload.compute(list[str], islice(checks, limits.MAX_CAUSES))
             if problems:
                 text = problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]"
                 raise status.forbidden(review.resource, review.name, text)

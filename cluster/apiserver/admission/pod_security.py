@@ -15,6 +15,7 @@ from cluster.machinery import podsecurity, status
 from cluster.machinery.meta import Object
 from cluster.machinery.podsecurity import Level
 from cluster.machinery.podsecurity.policy import PREFIX
+from cluster.storage import offload
 
 FindLabels = Callable[[str], Awaitable[Mapping[str, str]]]
 """The labels of a namespace."""
@@ -77,12 +78,12 @@ class PodSecurity:
         review.annotations["pod-security.kubernetes.io/enforce-policy"] = str(policy.enforce)
         if policy is NO_POLICY:
             return
-        found = podsecurity.violations(pod["metadata"], spec, policy.enforce)
-        self._audit(review, pod["metadata"], spec, policy.audit)
+        found = await offload.compute(podsecurity.violations, pod["metadata"], spec, policy.enforce)
+        await offload.compute(self._audit, review, pod["metadata"], spec, policy.audit)
         if found:
             text = f'violates PodSecurity "{policy.enforce}": {found}'
             raise status.forbidden(review.resource, review.name, text)
-        self._warn(review, pod["metadata"], spec, policy.warn)
+        await offload.compute(self._warn, review, pod["metadata"], spec, policy.warn)
 
     async def _workload(self, review: Review, obj: Object, path: Sequence[str]) -> None:
         template: Any = obj
@@ -93,8 +94,8 @@ class PodSecurity:
             return
         policy = await self._policy(review.namespace)
         metadata = (template or {}).get("metadata") or {}
-        self._audit(review, metadata, spec, policy.audit)
-        self._warn(review, metadata, spec, policy.warn)
+        await offload.compute(self._audit, review, metadata, spec, policy.audit)
+        await offload.compute(self._warn, review, metadata, spec, policy.warn)
 
     def _audit(self, review: Review, metadata: Object, spec: Object, level: Level) -> None:
         found = podsecurity.violations(metadata, spec, level)

@@ -12,6 +12,7 @@ from cluster.apiserver.admission.chain import Plugin, Review
 from cluster.apiserver.authn.service_accounts import INJECTED_S
 from cluster.machinery import status
 from cluster.machinery.meta import Object
+from cluster.storage import offload
 
 FindServiceAccount = Callable[[str, str], Awaitable[Object | None]]
 
@@ -45,7 +46,7 @@ def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
         if account and not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
             spec["imagePullSecrets"] = account["imagePullSecrets"]
         if _automounts(spec, account or {}):
-            _mount(spec, VOLUME_PREFIX + suffix())
+            await offload.compute(_mount, spec, VOLUME_PREFIX + suffix())
 
     return admit
 

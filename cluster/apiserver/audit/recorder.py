@@ -20,6 +20,7 @@ from cluster.machinery.codec import json_codec, protobuf
 from cluster.machinery.errors import MachineryError
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.streaming.link import Link
 
 HEADER = "audit-id"
@@ -95,16 +96,19 @@ class Record:
         if self._take is not None:
             self._request.take_over = self.take_over
 
-    def complete(self, response: Response | None) -> None:
+    async def complete(self, response: Response | None) -> None:
         code = 200 if response is None else response.status
         code = 101 if self._switched else code
         more: Object = {"responseStatus": {"metadata": {}, "code": code}}
-        answer = _decoded(response)
+        large = response is not None and response.size_bytes > offload.LARGE_BYTES
+        needed = code >= 400 or self._verdict.at_least(policies.REQUEST_RESPONSE)
+        answer = await offload.compute_if(large, _decoded, response) if needed else None
         if response is not None and code >= 400 and answer is not None:
             kept = ("status", "message", "reason", "details", "code")
             more["responseStatus"] |= {key: answer[key] for key in kept if key in answer}
         if self._verdict.at_least(policies.REQUEST):
-            sent = self._request_object()
+            large = len(self._request.body) > bodies.DENSE_BYTES or b"*" in self._request.body
+            sent = await offload.compute_if(large, self._request_object)
             if sent is not None:
                 more["requestObject"] = self._trimmed(sent)
         if self._verdict.at_least(policies.REQUEST_RESPONSE) and answer is not None:

@@ -7,6 +7,7 @@ verb `escalate` on it; a binding by who holds all that its role permits or has `
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from cluster.apiserver.admission.chain import Review
@@ -17,6 +18,7 @@ from cluster.apiserver.authz.rbac import GROUP, RbacAuthorizer
 from cluster.apiserver.lookup import Lookup
 from cluster.machinery import status
 from cluster.machinery.meta import Object
+from cluster.storage import offload
 
 ROLES = ("roles", "clusterroles")
 BINDINGS = ("rolebindings", "clusterrolebindings")
@@ -51,7 +53,7 @@ class EscalationCheck:
         had = (review.old or {}).get("aggregationRule")
         if new.get("aggregationRule") and new["aggregationRule"] != had:
             asked = [*asked, CLUSTER_WIDE, {"verbs": ["*"], "nonResourceURLs": ["*"]}]
-        self._refuse_missing(review, asked, review.namespace)
+        await self._refuse_missing(review, asked, review.namespace)
 
     async def _check_binding(self, review: Review, new: Object) -> None:
         if review.old is not None and all(
@@ -66,16 +68,18 @@ class EscalationCheck:
         role = await self._lookup.find(f"{GROUP}/v1/{plural}", namespace, ref.get("name", ""))
         if role is None:
             raise status.not_found(f"{plural}.{GROUP}", ref.get("name", ""))
-        self._refuse_missing(review, role.get("rules") or (), review.namespace)
+        await self._refuse_missing(review, role.get("rules") or (), review.namespace)
 
     async def _may(self, review: Review, verb: str, plural: str, name: str) -> bool:
         asked = Attributes(review.user, verb, "", GROUP, "v1", plural, "", review.namespace, name)
         return (await self._authorizer.decide(asked)).allowed
 
-    def _refuse_missing(
+    async def _refuse_missing(
         self, review: Review, asked: Sequence[Mapping[str, Any]], namespace: str
     ) -> None:
-        missing = rules.uncovered(asked, self._rbac.rules(review.user, namespace))
+        held = list(self._rbac.rules(review.user, namespace))
+        # A short rule can expand to billions of combinations of verbs, resources and names.
+        missing = await offload.in_thread(partial(rules.uncovered, asked, held))
         if not missing:
             return
         groups = " ".join(f'"{group}"' for group in review.user.groups)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
+
+from cluster.machinery import limits
 
 Object = Mapping[str, Any]
 ALL = "*"
@@ -66,8 +69,9 @@ def parse_all(role: Object) -> tuple[Rule, ...]:
 
 
 def uncovered(asked: Sequence[Object], held: Sequence[Rule]) -> list[dict[str, Any]]:
-    """The parts of `asked` that the rules held do not permit, each of one verb and resource."""
-    return [part for rule in asked for part in _parts(rule) if not _covered(part, held)]
+    """Return the first parts of `asked` that `held` does not permit: one verb and resource each."""
+    missing = (part for rule in asked for part in _parts(rule) if not _covered(part, held))
+    return list(islice(missing, limits.MAX_CAUSES))
 
 
 def _parts(rule: Object) -> Iterator[dict[str, Any]]:

@@ -18,6 +18,7 @@ from cluster.apiserver.definitions.installed import Parts, build
 from cluster.machinery import keys, meta
 from cluster.machinery.customresources import definition, names
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.storage.encoding import Object
 from cluster.storage.options import DeleteOptions
 from cluster.storage.registry import Registry
@@ -73,8 +74,11 @@ class DefinitionController:
         for crd in found:
             if definition.is_terminating(crd):
                 self._end(crd)
-            elif self._status(crd) != (crd.get("status") or {}):
-                await self._write(crd)
+                continue
+            others = (other for other in found if other is not crd)
+            if names.decide(crd, others, self._seams.clock.wall()) != (crd.get("status") or {}):
+                with offload.Scope():
+                    await self._write(crd)
 
     def _others(self, crd: Object) -> list[Object]:
         cache = self._parts.cache

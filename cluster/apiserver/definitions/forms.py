@@ -11,12 +11,14 @@ from cluster.apiserver.webhooks import WebhookClient, WebhookError
 from cluster.machinery import status
 from cluster.machinery.customresources import conversion
 from cluster.machinery.customresources.kind import CustomKind
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 from cluster.storage.encoding import Object
 from cluster.storage.stored_form import StoredForm
 
 TIMEOUT_S = 30.0
 BATCH = 500
+INLINE_BYTES = 128 * 1024
+"""Larger objects are pruned and defaulted in a worker thread when they are read."""
 
 
 class Converter:
@@ -66,6 +68,8 @@ class VersionForm(StoredForm):
         self._kinds, self._converter = kinds, converter
 
     def load_now(self, stored: bytes) -> bytes | None:
+        if len(stored) > INLINE_BYTES:
+            return None  # The feed calls `load` instead, which uses a worker thread.
         obj = self._read(stored)
         if obj["apiVersion"] != self._own:
             if self._converter.webhook is not None:
@@ -74,19 +78,21 @@ class VersionForm(StoredForm):
         return encoding.encode(obj)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
-        objects = [self._read(each) for each in stored]
+        large = sum(map(len, stored)) > INLINE_BYTES
+        objects = await offload.compute_if(large, lambda: [self._read(each) for each in stored])
         foreign = [at for at, obj in enumerate(objects) if obj["apiVersion"] != self._own]
         if foreign:
             converted = await self._converter.convert([objects[at] for at in foreign], self._own)
             for at, obj in zip(foreign, converted, strict=True):
-                objects[at] = self._finish(obj)
-        return [encoding.encode(obj) for obj in objects]
+                objects[at] = await offload.compute_if(large, self._finish, obj)
+        return await offload.compute_if(large, lambda: [encoding.encode(obj) for obj in objects])
 
     async def dump(self, data: bytes) -> bytes:
         if self._own == self._storage:
             return data
-        (obj,) = await self._converter.convert([encoding.decode(data)], self._storage)
-        self._kinds[self._storage].read(obj)
+        decoded = await offload.compute(encoding.decode, data)
+        (obj,) = await self._converter.convert([decoded], self._storage)
+        await offload.compute(self._kinds[self._storage].read, obj)
         return encoding.encode(obj)
 
     def _read(self, stored: bytes) -> Object:

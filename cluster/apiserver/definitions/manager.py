@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from functools import partial
 
 from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
@@ -17,6 +18,7 @@ from cluster.apiserver.definitions.installed import Installed, Parts, build, fin
 from cluster.client.timeouts import timeout
 from cluster.machinery import keys, status
 from cluster.machinery.customresources import definition
+from cluster.storage import offload
 from cluster.storage.encoding import Object
 from raftstore.errors import StoreError
 
@@ -118,7 +120,7 @@ class Definitions:
         return {crd["metadata"]["name"]: crd for crd in found if definition.is_established(crd)}
 
     async def _install(self, name: str, crd: Object) -> None:
-        installed = build(crd, self._parts)
+        installed = await offload.in_thread(partial(build, crd, self._parts))
         await self._parts.feed.add(installed.prefix, installed.fan)
         self._installed[name] = installed
         self._catalogue.put(name, installed.served)

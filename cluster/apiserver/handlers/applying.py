@@ -15,6 +15,7 @@ from cluster.machinery.apply import ApplyConflict, Writer
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.storage.registry import Written
 
 APPLY_YAML = "application/apply-patch+yaml"
@@ -28,7 +29,7 @@ async def apply_patch(call: Call) -> Response:
     """The object as it is after the apply: 201 if it is new, 409 with causes on conflicts."""
     encoder = call.encoder()
     writer = field_managers.writer(call)
-    config = read(call)
+    config = await offload.compute(read, call)
     for attempt in range(ATTEMPTS):
         try:
             written = await _update(call, config, writer)
@@ -42,14 +43,15 @@ async def apply_patch(call: Call) -> Response:
         except ApiError as error:
             if error.reason != "AlreadyExists" or attempt == ATTEMPTS - 1:
                 raise  # somebody else was quicker: apply onto theirs
-    return encoder.one(written.data, 201 if written.created else 200)
+    return await encoder.one(written.data, 201 if written.created else 200)
 
 
 async def _update(call: Call, config: Object, writer: Writer) -> Written:
     async def change(live: Object) -> Object:
-        equality.settle(live)  # or what an older version stored would conflict with itself
-        merged = onto(call, live, config, writer)
-        new = bodies.conform(call.request, merged, [], call.served.form)
+        # Otherwise fields that an older version stored would conflict with themselves.
+        await offload.compute(equality.settle, live)
+        merged = await offload.compute(onto, call, live, config, writer)
+        new = await offload.compute(bodies.conform, call.request, merged, [], call.served.form)
         await call.admit("update", new, live)
         return new
 
@@ -62,8 +64,8 @@ async def _create(call: Call, config: Object, writer: Writer) -> Written:
         what = "uid" if metadata.get("uid") else "resourceVersion"
         text = f"{what} mismatch: the provided object specified {what} {metadata[what]}, and no "
         raise status.conflict(call.resource, call.target.name, text + "existing object was found")
-    new = onto(call, None, config, writer)
-    obj = bodies.conform(call.request, new, [], call.served.form)
+    new = await offload.compute(onto, call, None, config, writer)
+    obj = await offload.compute(bodies.conform, call.request, new, [], call.served.form)
     await call.admit("create", obj, None)
     return await call.registry.create(obj, dry_run=call.dry_run, validate=call.validator("create"))
 

@@ -9,6 +9,7 @@ from cluster.apiserver.handlers.writing import place
 from cluster.http.messages import Response
 from cluster.machinery import meta, status
 from cluster.machinery.status import Cause
+from cluster.storage import offload
 from cluster.storage.binding_conflicts import Writer
 
 IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/seen"
@@ -16,7 +17,7 @@ IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/see
 
 async def bind(call: Call) -> Response:
     """Assign a pod to a node, once: 409 if it has one already or is being deleted."""
-    binding = bodies.read(call.request, "v1", "Binding")
+    binding = await offload.compute(bodies.read, call.request, "v1", "Binding")
     place(call, binding)
     name = call.target.name or binding["metadata"].get("name", "")
     if binding["metadata"].setdefault("name", name) != name:

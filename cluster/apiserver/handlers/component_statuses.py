@@ -55,13 +55,15 @@ class ComponentStatuses:
         encoder = ResponseEncoder(RESOURCE, accepted, include, self._now_s())
         if target.verb == "list":
             encoded = ((name, json_codec.encode(obj)) for name, obj in found.items())
-            return encoder.many(Page(0, [Entry(name, 0, data, {}, {}) for name, data in encoded]))
+            return await encoder.many(
+                Page(0, [Entry(name, 0, data, {}, {}) for name, data in encoded])
+            )
         if target.verb != "get":
             text = "the server does not allow this method on the requested resource"
             raise status.failure(405, "MethodNotAllowed", text, {"kind": target.plural})
         if target.name not in found:
             raise status.not_found(RESOURCE, target.name)
-        return encoder.one(json_codec.encode(found[target.name]))
+        return await encoder.one(json_codec.encode(found[target.name]))
 
     async def _found(self) -> dict[str, Object]:
         problems = {name: self._problem(lease) for name, lease in ELECTED.items()}

@@ -14,6 +14,7 @@ from cluster.http.messages import Request, Response
 from cluster.machinery import schema, status, strict
 from cluster.machinery.codec import json_codec
 from cluster.machinery.status import ApiError, Cause
+from cluster.storage import offload
 from cluster.storage.entry import Entry
 from cluster.storage.listing import Page
 from cluster.storage.options import BACKGROUND, FOREGROUND, ORPHAN, DeleteOptions, Preconditions
@@ -31,12 +32,12 @@ COLLECTION_WORKERS = 32
 async def delete(call: Call) -> Response:
     """A Status when the object is gone, the object itself while it is terminating."""
     encoder = call.encoder()
-    options = _options(call)
+    options = await offload.compute(_options, call)
     await _admit(call, call.target.name, options)
     written = await call.registry.delete(call.namespace, call.target.name, options)
     if written.removed and not call.registry.strategy.returns_deleted:
-        return encodings.reply(call.request, 200, _gone(call, written))
-    return encoder.one(written.data)
+        return encodings.reply(call.request, 200, await offload.compute(_gone, call, written))
+    return await encoder.one(written.data)
 
 
 def _options(call: Call) -> DeleteOptions:
@@ -54,10 +55,9 @@ async def _admit(call: Call, name: str, options: DeleteOptions) -> None:
     if call.target.name != name:
         call = dataclasses.replace(call, target=call.target._replace(name=name))
     entry = call.registry.cache.get(call.registry.key(call.namespace, name))
-    if entry is None:
-        old = json_codec.decode(await call.registry.get(call.namespace, name))
-    else:
-        old = entry.decode()
+    data = await call.registry.get(call.namespace, name) if entry is None else entry.data
+    await offload.account(data)
+    old = await offload.compute(json_codec.loads, data)
     await call.admit("delete", None, old)
     await call.validate("delete", None, old)
 
@@ -72,8 +72,8 @@ def _gone(call: Call, written: Written) -> dict[str, Any]:
 async def delete_collection(call: Call) -> Response:
     """Delete what a list would show; answers with the list of what it deleted."""
     encoder = call.encoder()
-    options = _options(call)
-    page = await call.served.lister.list(parameters.list_options(call))
+    options = await offload.compute(_options, call)
+    page = await call.served.lister.list(await offload.compute(parameters.list_options, call))
     waiting, kept = iter(page.entries), set[str]()
 
     async def worker() -> None:
@@ -87,7 +87,7 @@ async def delete_collection(call: Call) -> Response:
                 group.create_task(worker())
     except ExceptionGroup as errors:  # what `except*` raises Python 3.11.2 wraps again
         raise errors.exceptions[0] from None
-    return encoder.many(Page(page.revision, [e for e in page.entries if e.key not in kept]))
+    return await encoder.many(Page(page.revision, [e for e in page.entries if e.key not in kept]))
 
 
 async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:

@@ -15,6 +15,7 @@ from cluster.http.messages import Response
 from cluster.machinery import keys, meta, selectors, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.storage.listing import ListOptions
 from cluster.storage.options import DeleteOptions, Preconditions
 from cluster.storage.selection import Selection
@@ -27,7 +28,7 @@ ATTEMPTS = 5
 
 async def evict(call: Call) -> Response:
     """201 and a pod that goes; 429 while its budget allows no disruption."""
-    eviction = bodies.read(call.request, "policy/v1", "Eviction")
+    eviction = await offload.compute(bodies.read, call.request, "policy/v1", "Eviction")
     place(call, eviction)
     if eviction["metadata"].get("name", call.target.name) != call.target.name:
         raise status.bad_request("name in URL does not match name in Eviction object")

@@ -18,6 +18,7 @@ from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
 from cluster.machinery.patch import json_patch, merge_patch, strategic
+from cluster.storage import offload
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
@@ -46,17 +47,23 @@ async def patch(call: Call) -> Response:
     if media_type(call.request) == APPLY_YAML:
         return await apply_patch(call)
     encoder = call.encoder()
-    asked = parse(call.request, call.resource.api_version, call.resource.kind)
+    asked = await offload.compute(
+        parse, call.request, call.resource.api_version, call.resource.kind
+    )
 
-    async def change(old: Object) -> Object:
+    def patched(old: Object) -> Object:
         new = asked.apply(_patchable(call.request, old))
         new = conform(call.request, new, old, asked, call.served.form)
         field_managers.track(call, new, old)
+        return new
+
+    async def change(old: Object) -> Object:
+        new = await offload.compute(patched, old)
         await call.admit("update", new, old)
         return new
 
     written = await call.update(change, leaves_old=True)
-    return encoder.one(written.data)
+    return await encoder.one(written.data)
 
 
 def media_type(request: Request) -> str:
@@ -85,6 +92,8 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
     if type_ == JSON_PATCH:
         if not isinstance(document, list):
             raise status.bad_request("a JSON patch must be a list of operations")
+        if any(isinstance(each, dict) and each.get("op") == "copy" for each in document):
+            offload.mark_large()  # A few copies can make a small object large.
         return Patch(lambda old: _object(json_patch.apply(old, document)))
     if not isinstance(document, dict):
         raise status.bad_request("a merge patch must be an object")

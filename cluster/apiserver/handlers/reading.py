@@ -5,6 +5,7 @@ from __future__ import annotations
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers import parameters
 from cluster.http.messages import Response
+from cluster.storage import offload
 
 
 async def get(call: Call) -> Response:
@@ -12,10 +13,11 @@ async def get(call: Call) -> Response:
     encoder = call.encoder()
     version = call.request.parameter("resourceVersion")
     parameters.check_version(version)
-    return encoder.one(await call.registry.get(call.namespace, call.target.name, version))
+    return await encoder.one(await call.registry.get(call.namespace, call.target.name, version))
 
 
 async def list_(call: Call) -> Response:
     """A list, or a page of one."""
     encoder = call.encoder()
-    return encoder.many(await call.served.lister.list(parameters.list_options(call)))
+    options = await offload.compute(parameters.list_options, call)
+    return await encoder.many(await call.served.lister.list(options))

@@ -23,6 +23,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.validation import access_reviews
 from cluster.machinery.validation.field import ErrorList
+from cluster.storage import offload
 
 AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io/v1", "authorization.k8s.io/v1"
 
@@ -78,7 +79,7 @@ class Reviews:
         if target.verb != "create" or target.name:
             text = "the server does not allow this method on the requested resource"
             raise status.failure(405, "MethodNotAllowed", text, {"kind": target.plural})
-        obj = bodies.read(request, resource.api_version, resource.kind)
+        obj = await offload.compute(bodies.read, request, resource.api_version, resource.kind)
         metadata = obj.setdefault("metadata", {})
         if target.namespace and metadata.setdefault("namespace", target.namespace) != (
             target.namespace
@@ -91,7 +92,7 @@ class Reviews:
         obj["status"] = await self._reviews[target.resource_key](asked)
         metadata.setdefault("creationTimestamp", meta.format_time(self._now_s()))
         encoding = wanted(request.headers.get("accept", ""), tables=False).encoding
-        return Response(201, encodings.encode(obj, encoding), encoding)
+        return Response(201, await offload.compute(encodings.encode, obj, encoding), encoding)
 
     # -- who ---------------------------------------------------------------------------------
 

@@ -14,18 +14,20 @@ from cluster.machinery import printing, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.scale import API_VERSION, KIND
 from cluster.machinery.status import Cause
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 from cluster.storage.registry import Validator
 
 
 async def get(call: Call) -> Response:
     data = await call.registry.get(call.namespace, call.target.name)
-    return _answer(call, json_codec.decode(data))
+    return await _answer(
+        call, await offload.compute_if(offload.is_large(data), json_codec.loads, data)
+    )
 
 
 async def update(call: Call) -> Response:
     """PUT of a Scale: sets the replicas that are wanted."""
-    wanted = bodies.read(call.request, API_VERSION, KIND)
+    wanted = await offload.compute(bodies.read, call.request, API_VERSION, KIND)
     return await _write(call, lambda scale: wanted)
 
 
@@ -33,7 +35,7 @@ async def patch(call: Call) -> Response:
     """PATCH of a Scale."""
     if patching.media_type(call.request) == applying.APPLY_YAML:
         return await _apply(call)
-    asked = patching.parse(call.request, API_VERSION, KIND)
+    asked = await offload.compute(patching.parse, call.request, API_VERSION, KIND)
     return await _write(
         call, lambda scale: patching.conform(call.request, asked.apply(scale), scale, asked)
     )
@@ -41,15 +43,15 @@ async def patch(call: Call) -> Response:
 
 async def _write(call: Call, wanted: Any) -> Response:
     async def change(obj: Object) -> Object:
-        scale = wanted(call.served.scale.scale_of(obj, unset=0))
+        scale = await offload.compute(wanted, call.served.scale.scale_of(obj, unset=0))
         replicas = (scale.get("spec") or {}).get("replicas", 0)
         if replicas < 0:
             message = f"Invalid value: {replicas}: must be greater than or equal to 0"
             cause = Cause("FieldValueInvalid", message, "spec.replicas")
             raise status.invalid("Scale.autoscaling", call.target.name, [cause])
-        old = encoding.copied(obj)
+        old = await offload.compute(encoding.copied, obj)
         call.served.scale.set_replicas(obj, replicas)
-        field_managers.track(call, obj, old)
+        await offload.compute(field_managers.track, call, obj, old)
         await call.admit("update", scale, call.served.scale.scale_of(old, unset=0))
         call.served.scale.set_replicas(obj, (scale.get("spec") or {}).get("replicas", 0))
         version = scale["metadata"].get("resourceVersion")
@@ -70,14 +72,14 @@ async def _written(call: Call, change: Callable[[Object], Awaitable[Object]]) ->
         dry_run=call.dry_run,
         validate=_validator(call),
     )
-    return _answer(call, written.obj)
+    return await _answer(call, await offload.compute(json_codec.loads, written.data))
 
 
 async def _apply(call: Call) -> Response:
     """Apply of a Scale: its replicas are those of the object, and so are their managers."""
-    scale = applying.document(call.request)
+    scale = await offload.compute(applying.document, call.request)
     bodies.require_kind(scale, API_VERSION, KIND)
-    bodies.checked(call.request, scale, [])
+    await offload.compute(bodies.checked, call.request, scale, [])
     config: Object = {"apiVersion": call.resource.api_version, "kind": call.resource.kind}
     config |= {"metadata": {"name": call.target.name}}
     if "replicas" in (scale.get("spec") or {}):
@@ -85,7 +87,7 @@ async def _apply(call: Call) -> Response:
     writer = field_managers.writer(call)
 
     async def change(obj: Object) -> Object:
-        new = applying.onto(call, obj, config, writer)
+        new = await offload.compute(applying.onto, call, obj, config, writer)
         scale = call.served.scale.scale_of(new, unset=0)
         await call.admit("update", scale, call.served.scale.scale_of(obj, unset=0))
         call.served.scale.set_replicas(new, (scale.get("spec") or {}).get("replicas", 0))
@@ -105,8 +107,10 @@ def _validator(call: Call) -> Validator:
     return validate
 
 
-def _answer(call: Call, obj: Object) -> Response:
-    return call.encoder(printing.SCALE, typed=True).one(json_codec.encode(scale_of(call, obj)))
+async def _answer(call: Call, obj: Object) -> Response:
+    return await call.encoder(printing.SCALE, typed=True).one(
+        json_codec.encode(scale_of(call, obj))
+    )
 
 
 def scale_of(call: Call, obj: Object) -> Object:

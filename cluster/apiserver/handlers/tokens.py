@@ -12,6 +12,7 @@ from cluster.http.messages import Response
 from cluster.machinery import meta, status
 from cluster.machinery.meta import Object
 from cluster.machinery.status import Cause
+from cluster.storage import offload
 
 KIND = "TokenRequest.authentication.k8s.io"
 ISSUED_ID = "authentication.kubernetes.io/issued-credential-id"
@@ -22,7 +23,9 @@ BOUND = {("v1", "Pod"): "v1/pods", ("v1", "Secret"): "v1/secrets", ("v1", "Node"
 
 async def request(call: Call) -> Response:
     """201 with the TokenRequest, its status filled in."""
-    asked = bodies.read(call.request, "authentication.k8s.io/v1", "TokenRequest")
+    asked = await offload.compute(
+        bodies.read, call.request, "authentication.k8s.io/v1", "TokenRequest"
+    )
     asked.setdefault("metadata", {})
     place(call, asked)
     name = call.target.name

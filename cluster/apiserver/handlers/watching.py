@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Hashable, Sequence
-from itertools import islice
+from functools import partial
 
 from actors.tasks import alongside
 from cluster.apiserver.context import Call
@@ -16,9 +16,10 @@ from cluster.client.timeouts import timeout
 from cluster.http.messages import Stream
 from cluster.machinery import status
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.storage.entry import Entry
 from cluster.storage.listing import NOT_OLDER
-from cluster.storage.watcher import Batch, Watcher
+from cluster.storage.watcher import Batch, Watcher, pieces
 from cluster.streaming import websocket
 
 TIMEOUT_S = (1800.0, 3600.0)
@@ -26,8 +27,9 @@ TIMEOUT_S = (1800.0, 3600.0)
 BOOKMARK_S = 60.0
 BOOKMARK_BEFORE_END_S = 2.0
 DRAINED_WITHIN_S = 1.5
-INITIAL_BATCH = 256
 STUCK_S = 5.0
+INLINE_BYTES = 32 * 1024
+"""Events of this total size are converted to tables or protobuf on the event loop."""
 
 
 async def watch(call: Call) -> None:
@@ -64,7 +66,7 @@ async def _plan(call: Call) -> Session:
     version = request.parameter("resourceVersion")
     parameters.check_version(version)
     initial = _initial_events(call)
-    selection = parameters.selection(call)
+    selection = await offload.compute(parameters.selection, call)
     if initial or (initial is None and version in ("", "0")):
         await _reach(call, version)
         entries = list(call.registry.cache.select(selection))
@@ -120,9 +122,12 @@ class Session:
         self.encoder, self.call = encoder, call
         self._entries = entries
         self._holds = 0
+        self._large: asyncio.Queue[Batch] = asyncio.Queue(1)
+        """A batch that waits for a worker thread. Delivery is on hold until it has been sent."""
         self._revision, self._marked = revision, marked
         self._bookmarks = call.request.flag("allowWatchBookmarks")
         self._error: ApiError | None = None
+        self._encoding = False
         self._form: Hashable = None
         """Of every event but the first; None before that."""
         self._ended = asyncio.Event()
@@ -132,20 +137,37 @@ class Session:
     # -- called by the cache -----------------------------------------------------------------
 
     def ready(self) -> bool:
-        return self._stream is not None and self._stream.writable and not self._holds
+        return (
+            self._stream is not None
+            and self._stream.writable
+            and not (self._holds or self._encoding)
+        )
 
     def deliver(self, batch: Batch) -> None:
         assert self._stream is not None
+        if self.encoder.transcodes and batch.size_bytes > INLINE_BYTES:
+            self._encoding = True
+            self._large.put_nowait(batch)
+        else:
+            self._stream.write_chunks(self._frames(batch))
+
+    def _frames(self, batch: Batch) -> bytes:
         encoder = self.encoder
         if self._form is not None:
-            self._stream.write_chunks(batch.joined(self._form, encoder.frame))
-            return
-        type_, change = batch.selected[0]  # the first of all may look different
-        self._stream.write_chunks(change.frame(encoder.form, type_, encoder.frame))
+            return batch.joined(self._form, encoder.frame)
+        type_, change = batch.selected[0]  # Only the first event of a table has its columns.
+        first = change.frame(encoder.form, type_, encoder.frame)
         encoder.sent()
         self._form = encoder.form
-        if len(batch.selected) > 1:
-            self.deliver(Batch(batch.selected[1:], batch.revision))
+        return first + self._frames(Batch(batch.selected[1:], batch.revision))
+
+    async def _send_large(self) -> None:
+        assert self._stream is not None
+        while True:
+            batch = await self._large.get()
+            self._stream.write_chunks(await offload.in_thread(partial(self._frames, batch)))
+            self._encoding = False
+            self._resume()
 
     def end(self, error: ApiError) -> None:
         self._error = error
@@ -191,24 +213,29 @@ class Session:
             self.watcher.resume()
 
     async def _send_initial(self, stream: Stream) -> None:
-        entries = iter(self._entries)
-        while batch := list(islice(entries, INITIAL_BATCH)):
-            frames = []
-            for entry in batch:
-                frames.append(self.encoder.frame("ADDED", entry.data))
-                self.encoder.sent()
-            stream.write_chunks(b"".join(frames))
+        for entries in pieces(self._entries, lambda entry: len(entry.data)):
+            large = self.encoder.transcodes and sum(len(e.data) for e in entries) > INLINE_BYTES
+            stream.write_chunks(await offload.compute_if(large, self._initial_frames, entries))
             await stream.drain()
+            if not large and len(entries) < len(self._entries):
+                await asyncio.sleep(0)  # `drain` does not yield while the client keeps up.
         self._entries = ()
         if self._marked and self._bookmarks:
             stream.write_chunks(self.encoder.bookmark(self._revision, initial_end=True))
+
+    def _initial_frames(self, entries: Sequence[Entry]) -> bytes:
+        frames = []
+        for entry in entries:
+            frames.append(self.encoder.frame("ADDED", entry.data))
+            self.encoder.sent()
+        return b"".join(frames)
 
     async def _last(self) -> None:
         """Wait for whatever ends the watch, with bookmarks on the way."""
         assert self._stream is not None
         clock = self.call.context.seams.clock
         end_s = clock.now() + self._timeout_s()
-        async with alongside(self._ended.wait(), self._drained()) as ends:
+        async with alongside(self._ended.wait(), self._drained(), self._send_large()) as ends:
             waited = [*ends, self._stream.closed]
             while (left_s := end_s - clock.now()) > 0:
                 with contextlib.suppress(TimeoutError):
@@ -240,7 +267,7 @@ class Session:
         watcher = self.watcher
         if self._bookmarks and watcher is not None:
             watcher.resume()
-        if self._bookmarks and watcher is not None and watcher.caught_up:
+        if self._bookmarks and watcher is not None and watcher.caught_up and not self._encoding:
             revision = max(self.call.served.progress.revision, self._revision)
             self._stream.write_chunks(self.encoder.bookmark(revision))
 

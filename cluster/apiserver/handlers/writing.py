@@ -8,26 +8,26 @@ from cluster.apiserver.context import Call
 from cluster.http.messages import Response
 from cluster.machinery import status
 from cluster.machinery.status import ApiError
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 
 
 async def create(call: Call) -> Response:
     """Store a new object: 201 with it as it is stored."""
     encoder = call.encoder()
-    obj = call.read_body()
+    obj = await call.read_body()
     place(call, obj)
-    field_managers.track(call, obj, None)
+    await offload.compute(field_managers.track, call, obj, None)
     await call.admit("create", obj, None)
     written = await call.registry.create(
         obj, dry_run=call.dry_run, validate=call.validator("create")
     )
-    return encoder.one(written.data, 201)
+    return await encoder.one(written.data, 201)
 
 
 async def update(call: Call) -> Response:
     """Replace an object, or its status; a few resources may be created this way."""
     encoder = call.encoder()
-    obj = call.read_body()
+    obj = await call.read_body()
     place(call, obj)
     name = obj["metadata"].setdefault("name", call.target.name)
     if name != call.target.name:
@@ -40,18 +40,18 @@ async def update(call: Call) -> Response:
     except ApiError as error:
         if error.reason != "NotFound" or not _may_create(call, obj):
             raise
-        field_managers.track(call, obj, None)
+        await offload.compute(field_managers.track, call, obj, None)
         await call.admit("create", obj, None)
         written = await call.registry.create(
             obj, dry_run=call.dry_run, validate=call.validator("create")
         )
-    return encoder.one(written.data, 201 if written.created else 200)
+    return await encoder.one(written.data, 201 if written.created else 200)
 
 
 async def replaced(call: Call, obj: Object, old: Object) -> Object:
     """A copy of the wanted object, admitted; a retry starts from the client's own again."""
-    new = encoding.copied(obj)
-    field_managers.track(call, new, old)
+    new = await offload.compute(encoding.copied, obj)
+    await offload.compute(field_managers.track, call, new, old)
     await call.admit("update", new, old)
     return new
 

@@ -12,10 +12,12 @@ _KEY_DEFAULTS = {"protocol": "TCP"}
 """Keys of lists that have a default: a port without a protocol is a TCP port."""
 
 
-@cache
+_structs: dict[str, MapType] = {}
+
+
 def _struct(name: str) -> MapType:
-    """Filled after it is made, for a type may contain itself."""
-    return MapType()
+    """Return the one instance for a name. `_filled` adds the fields, since types are recursive."""
+    return _structs.setdefault(name, MapType())
 
 
 @cache
@@ -31,20 +33,23 @@ def _of(name: str) -> Type:
 
 @cache
 def _filled(name: str) -> MapType:
-    struct = _struct(name)
-    pending = [name]
+    """Fill in a type and all types below it.
+
+    Another thread may be doing the same, or may have been interrupted halfway. So every type is
+    visited, even if it already has fields.
+    """
+    pending, seen = [name], {name}
     while pending:
         one = pending.pop()
         target, definition = _struct(one), tables.definition(one)
-        if target.fields or not definition.fields:
-            continue
         target.required = frozenset(definition.required)
-        for field_name, field in definition.fields.items():
-            target.fields[field_name] = _field(field)
+        target.fields = {key: _field(field) for key, field in definition.fields.items()}
+        for field in definition.fields.values():
             inner = field.type.lstrip("[]{}")
-            if isinstance(_of(inner), MapType):
+            if inner not in seen and isinstance(_of(inner), MapType):
+                seen.add(inner)
                 pending.append(inner)
-    return struct
+    return _struct(name)
 
 
 def _field(field: tables.Field) -> Type:

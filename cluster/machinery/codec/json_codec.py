@@ -2,17 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import json
+import json.scanner
+from contextvars import ContextVar
 from typing import Any
 
 import orjson
 
+from cluster.machinery import limits
 from cluster.machinery.errors import BadRequest
 
 _ESCAPES = ((b"&", b"\\u0026"), (b"<", b"\\u003c"), (b">", b"\\u003e"))
 
-MAX_DEPTH = 250
-"""Of lists and maps in each other. What walks objects recurses, so the depth must be bounded."""
+_NOT_TOKENS = bytes(set(range(256)) - set(b"[{,:"))
+
+YIELD_GIL: ContextVar[bool] = ContextVar("yield_gil", default=False)
+"""Set in worker threads: `loads` must not hold the GIL for long there."""
+MAX_ORJSON_TOKENS = 150_000
+"""orjson decodes this many tokens in at most about 50 ms."""
+
+
+def tokens(text: bytes) -> int:
+    """Estimate the number of keys and values in JSON text. Strings can only add to the result."""
+    return len(text.translate(None, _NOT_TOKENS))
+
+
+def loads(text: bytes) -> Any:
+    """Decode JSON text without checking its depth. Raises ValueError."""
+    if len(text) > MAX_ORJSON_TOKENS and YIELD_GIL.get() and tokens(text) > MAX_ORJSON_TOKENS:
+        return _loads_in_python(text)
+    return orjson.loads(text)
+
+
+def _loads_in_python(text: bytes) -> Any:
+    """Return the same result as orjson, ten times as slowly but without holding the GIL."""
+    decoder: Any = python_decoder(
+        parse_int=orjson.loads, parse_float=orjson.loads, parse_constant=orjson.loads
+    )
+    try:
+        value = decoder.decode(text.decode())
+    except RecursionError:
+        raise ValueError(f"nested more than {limits.MAX_DEPTH} deep") from None
+    if b"\\ud" in text or b"\\uD" in text:
+        try:
+            orjson.dumps(value)
+        except TypeError as error:  # The standard library accepts unpaired surrogates.
+            raise ValueError(str(error)) from error
+    return value
+
+
+def python_decoder(**hooks: Any) -> json.JSONDecoder:
+    """Return a decoder that runs as bytecode, so other threads can run in between."""
+    decoder: Any = json.JSONDecoder(**hooks)
+    decoder.scan_once = json.scanner.py_make_scanner(decoder)  # type: ignore[attr-defined]
+    return decoder  # type: ignore[no-any-return]
 
 
 def decode(body: bytes) -> dict[str, Any]:
@@ -29,25 +72,12 @@ def decode(body: bytes) -> dict[str, Any]:
 def decode_any(body: bytes) -> Any:
     """Any JSON value (a JSON patch is a list)."""
     try:
-        value = orjson.loads(body)
-    except orjson.JSONDecodeError as error:
+        value = loads(body)
+    except ValueError as error:
         raise BadRequest(f"invalid JSON: {error}") from error
-    if body.count(b"{") + body.count(b"[") > MAX_DEPTH:
-        _refuse_depth(value)
+    if body.count(b"{") + body.count(b"[") >= limits.MAX_DEPTH and limits.is_too_deep(value):
+        raise BadRequest(f"invalid JSON: nested more than {limits.MAX_DEPTH} deep")
     return value
-
-
-def _refuse_depth(value: Any) -> None:
-    level = [value]
-    for _ in range(MAX_DEPTH):
-        level = [child for parent in level for child in _children(parent)]
-        if not level:
-            return
-    raise BadRequest(f"invalid JSON: nested more than {MAX_DEPTH} deep")
-
-
-def _children(value: Any) -> Iterable[Any]:
-    return value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
 
 
 def escaped(text: bytes) -> bytes:

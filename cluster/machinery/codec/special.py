@@ -111,8 +111,8 @@ def _decode_raw(_: str, data: bytes, depth: int) -> Any:
             raise BadRequest("protobuf: the message is nested too deeply")
         return protobuf.decode(raw)
     try:
-        return orjson.loads(raw) if raw else None
-    except orjson.JSONDecodeError as error:
+        return json_codec.loads(raw) if raw else None
+    except ValueError as error:
         raise BadRequest(f"protobuf: invalid JSON: {error}") from error
 
 

@@ -8,12 +8,16 @@ from typing import Any
 
 import yaml
 
+from cluster.machinery import limits
 from cluster.machinery.codec import json_codec
 from cluster.machinery.codec.yaml_scalars import Dumper, Loader
 from cluster.machinery.errors import BadRequest
 
-MAX_ALIASES = 100
-"""Aliases of aliases grow without bound; no manifest needs more than a few."""
+MAX_EXPANSION, FREE_NODES = 100, 1000
+"""Aliases may multiply the number of nodes by 100, as in kube-apiserver, or expand to 1000."""
+MAX_TAG_DIRECTIVES = 1000
+"""libyaml compares each %TAG directive with all earlier ones in a single call."""
+_OPENERS = (b"[", b"{", b"-", b":", b"?")
 
 
 def decode(body: bytes) -> dict[str, Any]:
@@ -34,7 +38,7 @@ def decode(body: bytes) -> dict[str, Any]:
 def decode_all(body: bytes) -> list[Any]:
     """Every document that is not empty."""
     try:
-        _refuse_bombs(body)
+        _check_limits(body)
         loaded = list(yaml.load_all(body, Loader=Loader))
         return [_json_keys(document) for document in loaded if document is not None]
     except (yaml.YAMLError, ValueError) as error:
@@ -47,6 +51,7 @@ def duplicate_fields(body: bytes) -> list[str]:
     """`line 3: key "a" already set in map` for each key that stands twice in one mapping."""
     found: list[str] = []
     try:
+        _check_limits(body)
         waiting = list(yaml.compose_all(body, Loader=Loader))
     except yaml.YAMLError as error:
         raise BadRequest(f"error converting YAML to JSON: {error}") from error
@@ -75,12 +80,69 @@ def _repeated(keys: list[Any]) -> list[str]:
     return found
 
 
-def _refuse_bombs(body: bytes) -> None:
-    if body.count(b"*") <= MAX_ALIASES:
+def _check_limits(body: bytes) -> None:
+    """Refuse YAML that is too deep or expands too much, before any node is built.
+
+    libyaml's composer recurses in C, so deep nesting would crash the process.
+    """
+    if body.replace(b"\0", b"").count(b"%TAG") > MAX_TAG_DIRECTIVES:  # UTF-16 has zero bytes.
+        raise BadRequest(f"the YAML has more than {MAX_TAG_DIRECTIVES} %TAG directives")
+    if b"*" not in body and sum(map(body.count, _OPENERS)) < limits.MAX_DEPTH // 2:
         return
-    events = yaml.parse(body, Loader=Loader)
-    if sum(isinstance(event, yaml.AliasEvent) for event in events) > MAX_ALIASES:
-        raise BadRequest("the YAML has too many aliases")
+    expansion = _Expansion()
+    for event in yaml.parse(body, Loader=Loader):
+        expansion.add(event)
+
+
+class _Expansion:
+    """Measures a stream of parser events as if every alias were replaced by its anchor's node."""
+
+    def __init__(self) -> None:
+        self._written = self._nodes = self._chars = self._deepest = 0
+        self._open: list[tuple[str | None, int, int, int]] = []
+        """For each open collection: its anchor, and nodes, characters and depth before it."""
+        self._anchors: dict[str | None, tuple[int, int, int]] = {}
+        """Nodes, characters and height of each anchored node."""
+
+    def add(self, event: Any) -> None:
+        """Count one event. Raises BadRequest as soon as a limit is exceeded."""
+        if isinstance(event, yaml.ScalarEvent):
+            size = self._anchors[event.anchor] = 1, len(event.value), 1
+            self._grow(*size)
+        elif isinstance(event, yaml.CollectionStartEvent):
+            before = event.anchor, self._nodes, self._chars, self._deepest
+            self._deepest = 0
+            self._grow(1, 0, 1)
+            self._open.append(before)
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, nodes, chars, deepest = self._open.pop()
+            height = self._deepest - len(self._open)
+            self._anchors[anchor] = self._nodes - nodes, self._chars - chars, height
+            self._deepest = max(self._deepest, deepest)
+        elif isinstance(event, yaml.AliasEvent):
+            if any(anchor == event.anchor for anchor, *_ in self._open):
+                raise BadRequest("the YAML is nested too deeply, or in itself")
+            # The loader reports an unknown anchor, with its line.
+            self._grow(*self._anchors.get(event.anchor, (1, 0, 1)))
+            self._check_aliases()
+
+    def _grow(self, nodes: int, chars: int, height: int) -> None:
+        self._written += 1
+        self._nodes += nodes
+        self._chars += chars
+        self._deepest = max(self._deepest, len(self._open) + height)
+        if self._deepest > limits.MAX_DEPTH:
+            raise BadRequest(f"the YAML is nested more than {limits.MAX_DEPTH} deep")
+        if self._nodes > limits.MAX_VALUES:
+            raise BadRequest(f"the YAML expands to more than {limits.MAX_VALUES} nodes; split it")
+
+    def _check_aliases(self) -> None:
+        too_many = self._nodes > max(FREE_NODES, MAX_EXPANSION * self._written)
+        if too_many or self._chars > limits.MAX_OBJECT_BYTES:
+            raise BadRequest(
+                f"the YAML has excessive aliasing: its first {self._written} nodes expand to "
+                f"{self._nodes} nodes and {self._chars} characters; use fewer aliases"
+            )
 
 
 def _json_keys(value: Any) -> Any:
@@ -91,6 +153,8 @@ def _json_keys(value: Any) -> Any:
         return [_json_keys(item) for item in value]
     if isinstance(value, bytes):
         raise BadRequest("binary YAML values are not supported")
+    if isinstance(value, set):
+        raise BadRequest("YAML sets are not supported; use a mapping or a sequence")
     if isinstance(value, int) and not -(2**63) <= value < 2**64:
         value = _float(value)
     if isinstance(value, float) and not math.isfinite(value):

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any
 
-import orjson
+from cluster.machinery.codec import json_codec
 
 
 def copied(value: Any) -> Any:
     """A deep copy of a JSON value (several times as fast as copy.deepcopy)."""
-    return orjson.loads(orjson.dumps(value))
+    return json_codec.loads(json_codec.encode(value))

@@ -12,6 +12,8 @@ from typing import Any
 
 import orjson
 
+from cluster.machinery import limits
+from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import PatchError, PatchTestFailed
 from cluster.machinery.patch import copied
 
@@ -32,6 +34,8 @@ def apply(doc: Any, operations: Sequence[Mapping[str, Any]]) -> Any:
     patcher = _Patcher(copied(doc))
     for operation in operations:
         patcher.run(operation)
+    if limits.is_too_deep(patcher.doc):
+        raise _too_deep()
     return patcher.doc
 
 
@@ -107,11 +111,18 @@ class _Patcher:
         self.add(target, self.remove(source))
 
     def copy(self, source: Sequence[str], target: Sequence[str]) -> None:
-        encoded = orjson.dumps(self.get(source))
+        try:
+            encoded = orjson.dumps(self.get(source))
+        except orjson.JSONEncodeError:
+            raise _too_deep() from None
         self.copied_bytes += len(encoded)
         if self.copied_bytes > MAX_COPIED_BYTES:
             raise PatchError("the copy operations of this patch grow the object too much")
-        self.add(target, orjson.loads(encoded))
+        self.add(target, json_codec.loads(encoded))
+
+
+def _too_deep() -> PatchError:
+    return PatchError(f"the patch nests the object more than {limits.MAX_DEPTH} levels deep")
 
 
 def _pointer(operation: Mapping[str, Any], name: str) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.machinery import schema, strict
+from cluster.machinery import limits, schema, strict
 from cluster.machinery.meta import Object
 from cluster.machinery.structural.schema import ROOT_FIELDS, Structural, join
 
@@ -46,7 +46,8 @@ class _Pruner:
             if child is not None:
                 self.walk(value[name], child, inner)
             elif not node.preserve and not node.open:
-                self.found.append(inner)
+                if len(self.found) < limits.MAX_CAUSES:
+                    self.found.append(inner)
                 if self.drop:
                     del value[name]
 

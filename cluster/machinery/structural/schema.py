@@ -6,7 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from cluster.machinery import limits
+
 Raw = Mapping[str, Any]
+
+MAX_PATH_CHARS = 1024
+"""Paths appear only in messages. Without a limit, a long key is copied for every value below it."""
 
 ROOT_FIELDS = ("apiVersion", "kind", "metadata")
 """Every resource has them, whether its schema says so or not."""
@@ -82,4 +87,4 @@ def parse(raw: Raw, root: bool = True) -> Structural:
 
 def join(path: str, name: str) -> str:
     """The field path of a child."""
-    return f"{path}.{name}" if path else name
+    return limits.shortened(f"{path}.{name}" if path else name, MAX_PATH_CHARS)

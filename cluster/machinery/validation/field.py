@@ -13,6 +13,9 @@ Object = dict[str, Any]
 
 IMMUTABLE = "field is immutable"
 NOT_NEGATIVE = "must be greater than or equal to 0"
+MAX_RECORDED = 1000
+"""Causes beyond this number are only counted, which bounds the memory of an error list."""
+_UNRECORDED = Cause("FieldValueTooMany", "Too many: further errors are not listed", "<nil>")
 
 
 def shown(value: Any) -> str:
@@ -40,6 +43,9 @@ class ErrorList(list[Cause]):
     """The causes found so far."""
 
     def _add(self, reason: str, message: str, path: str, detail: str = "") -> None:
+        if len(self) >= MAX_RECORDED:
+            self.append(_UNRECORDED)
+            return
         self.append(Cause(reason, f"{message}: {detail}" if detail else message, path))
 
     def made_worse(self, check: Check, new: Object, old: Object) -> None:
@@ -48,9 +54,11 @@ class ErrorList(list[Cause]):
         """
         found, known = ErrorList(), ErrorList()
         check(new, found)
-        if found:
-            check(old, known)
-        self.extend(cause for cause in found if cause not in known)
+        if not found:
+            return
+        check(old, known)
+        tolerated = set(known[:MAX_RECORDED]) - {_UNRECORDED}
+        self.extend(cause for cause in found if cause not in tolerated)
 
     def required(self, path: str, detail: str = "") -> None:
         """The field must be set."""

@@ -8,13 +8,17 @@ from cluster.machinery import quantity
 
 Object = dict[str, Any]
 
+MAX_WARNINGS = 256
+"""More warnings do not fit into the response header."""
+
 
 class Found(list[str]):
     """The warnings so far."""
 
     def add(self, path: str, text: str) -> None:
         """About one field."""
-        self.append(f"{path}: {text}")
+        if len(self) < MAX_WARNINGS:
+            self.append(f"{path}: {text}")
 
     def fraction(self, amounts: Object | None, name: str, path: str) -> None:
         """Bytes come whole."""

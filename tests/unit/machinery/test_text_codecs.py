@@ -67,7 +67,9 @@ def test_a_number_that_json_has_not_is_refused(number: bytes) -> None:
 
 
 def test_a_yaml_bomb_is_refused() -> None:
-    bomb = b"a: &a [x]\nb: [" + b",".join([b"*a"] * 200) + b"]\n"
+    bomb = b"a0: &a0 [x]\n" + b"".join(
+        b"a%d: &a%d [*a%d, *a%d]\n" % (n + 1, n + 1, n, n) for n in range(20)
+    )
     with pytest.raises(BadRequest, match="aliases"):
         yaml_codec.decode(bomb)
 
