@@ -6,6 +6,7 @@ from aws_server import REGION
 from cloud_plane import balanced, manager
 
 from cluster.cloud.controllers import instances, route
+from cluster.cloud.providers.aws.ports import SCHEME
 
 
 async def start(plane, make, site, *names, refuse=0, pods=(), **settings):
@@ -101,6 +102,31 @@ def test_a_load_balancer_follows_its_service_and_leaves_nothing(control_plane, m
         await plane.client.delete("services", "web", "default")
         await plane.gone("services", "web")
         assert site.left() == before
+
+    control_plane(test)
+
+
+def test_a_changed_scheme_replaces_the_load_balancer_with_a_warning(control_plane, make, site):
+    def has_scheme(scheme):
+        async def check():
+            found = site.elb.describe_load_balancers()["LoadBalancers"]
+            return [each["Scheme"] for each in found] == [scheme]
+
+        return check
+
+    async def test(plane):
+        await start(plane, make, site, "n1")
+        await plane.client.create("services", balanced())
+        await plane.until(has_scheme("internet-facing"))
+        change = {"metadata": {"annotations": {SCHEME: "internal"}}}
+        await plane.client.patch("services", "web", change, "default")
+
+        async def warned():
+            warnings = [each for each in await plane.items("events") if each["type"] == "Warning"]
+            return any("scheme changed to internal" in each["message"] for each in warnings)
+
+        await plane.until(warned)
+        await plane.until(has_scheme("internal"))
 
     control_plane(test)
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from aws_server import REGION
 
-from cluster.cloud.interface import CloudError
+from cluster.cloud.interface import CloudError, RetryLater
 from cluster.cloud.providers.aws import ports
 from cluster.cloud.providers.aws.api import Aws, Settings
 from cluster.cloud.providers.aws.instances import Ec2Instances
@@ -47,6 +47,8 @@ def test_annotations_added_later_restrict_a_public_load_balancer(site):
     site.run("n1")
     assert ensure(site, service())["Scheme"] == "internet-facing"
     private = {ports.SCHEME: "internal", ports.SOURCE_RANGES: " 192.0.2.7/24, 2001:db8::/32"}
+    with pytest.raises(RetryLater, match="scheme changed to internal"):
+        ensure(site, service(private))
     assert ensure(site, service(private))["Scheme"] == "internal"
     assert rules(site, of_nodes=False) == [(80, 80, "192.0.2.0/24")]
     ensure(site, service(private, loadBalancerSourceRanges=[" 198.51.100.0/24 "]))
@@ -92,3 +94,19 @@ def test_rules_and_list_requests_do_not_grow_with_ports(site):
     assert len(site.elb.describe_target_groups()["TargetGroups"]) == 2
     asyncio.run(provider(site).ensure_deleted(service()))
     assert site.left() == before
+
+
+def test_a_full_security_group_keeps_its_rules_and_can_still_replace_them(site):
+    def ensure_ranges(network, count):
+        ranges = [f"{network}.{2 * number}/32" for number in range(count)]
+        ensure(site, service(loadBalancerSourceRanges=ranges))
+        return {(80, 80, each) for each in ranges}
+
+    site.run("n1")
+    allowed = ensure_ranges("192.0.2", 60)
+    with pytest.raises(CloudError, match=r"security group sg-\w+ is full: use fewer"):
+        ensure_ranges("192.0.2", 61)
+    assert set(rules(site, of_nodes=False)) == allowed
+    # The new rules fit within the quota of 60 only after the old rules are removed.
+    allowed = ensure_ranges("198.51.100", 60)
+    assert set(rules(site, of_nodes=False)) == allowed

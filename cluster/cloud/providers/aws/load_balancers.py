@@ -17,7 +17,7 @@ from cluster.machinery import meta
 
 _TAGS_BATCH, _TARGETS_BATCH = 20, 200
 """How many AWS takes at once."""
-_RETRY_S = 5.0
+_RETRY_S, _REPLACE_S = 5.0, 1.0
 
 
 class NetworkLoadBalancers:
@@ -84,7 +84,12 @@ class NetworkLoadBalancers:
             return found
         arn = found["LoadBalancerArn"]
         await self._aws.call("elbv2", "delete_load_balancer", LoadBalancerArn=arn)
-        return None
+        # The controller reports RetryLater as a Warning event, and its retry creates the successor.
+        raise RetryLater(
+            f"deleted load balancer {found['DNSName']} because its scheme changed to {scheme}; "
+            "update DNS records when the Service's status shows the replacement",
+            _REPLACE_S,
+        )
 
     async def _add_zones(self, balancer: Object, instances: Sequence[Object]) -> None:
         """Enable the zones of new nodes, since targets in other zones receive no traffic."""
