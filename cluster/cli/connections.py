@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
 
 from actors import files
 from cluster import compose
@@ -51,11 +50,7 @@ def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> 
 
 def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
     """Where kubectl finds it: a file of its own, or merged into the person's."""
-    import yaml
-
-    config: dict[str, Any] = yaml.safe_load(
-        Path(cluster.path("kubeconfig")).read_text(encoding="utf-8")
-    )
+    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
     path = target or kubeconfig.default_path()
     if target:
         kubeconfig.write(target, config)

@@ -34,14 +34,17 @@ def read(
     file: Traversable, duration: str | None = None, writes: float | None = None
 ) -> experiments.Experiment:
     """`duration` and `writes` a second replace its own. Raises CommandError."""
-    try:
-        document = config_files.parse(file.read_bytes(), file.name)
+
+    def use(document: Object) -> experiments.Experiment:
         if isinstance(spec := document.get("spec"), dict):
             _override(spec, duration, writes)
         return experiments.read(document)
+
+    try:
+        return config_files.read(file.read_bytes(), str(file), use)
     except (OSError, ValueError) as error:
         hint = "`raykube chaos show store-leader-killed` prints one to start from"
-        raise CommandError(f"{file}: {error}", hint=hint, code=USAGE) from None
+        raise CommandError(str(error), hint=hint, code=USAGE) from None
 
 
 def _override(spec: Object, duration: str | None, writes: float | None) -> None:

@@ -52,15 +52,21 @@ def build(cluster: str, server: str, authority: bytes, admin: KeyPair) -> dict[s
     }
 
 
+def read(path: Path) -> dict[str, Any]:
+    """Read a kubeconfig file. Raises OSError and ValueError."""
+    fields: config_files.Fields = {"clusters": [{}], "users": [{}], "contexts": [{}]}
+    return config_files.parse(path.read_bytes(), str(path), fields, lenient=True)
+
+
 def certificate_of(path: Path) -> bytes:
     """The administrator's, from a file that `build` made."""
-    config = config_files.parse(path.read_bytes(), str(path), lenient=True)
+    config = read(path)
     return base64.b64decode(config["users"][0]["user"]["client-certificate-data"])
 
 
 def server_of(path: Path) -> str:
     """Where the API server is, from a file that `build` made."""
-    config = config_files.parse(path.read_bytes(), str(path), lenient=True)
+    config = read(path)
     return str(config["clusters"][0]["cluster"]["server"])
 
 
@@ -137,6 +143,6 @@ def _read(path: Path) -> dict[str, Any]:
     if not path.exists():
         return {"apiVersion": "v1", "kind": "Config", "preferences": {}}
     try:
-        return config_files.parse(path.read_bytes(), str(path), lenient=True)
+        return read(path)
     except ValueError as error:
         raise CommandError(str(error), hint="mend it, or use --kubeconfig FILE") from error

@@ -43,10 +43,10 @@ def run(
 
 def _read(path: Path) -> OperatorTest:
     try:
-        return written.read(config_files.parse(path.read_bytes(), str(path)))
+        return config_files.read(path.read_bytes(), str(path), written.read)
     except ValueError as error:
         hint = "docs/test-your-program.md has an example"
-        raise CommandError(f"{path}: {error}", hint=hint, code=USAGE) from None
+        raise CommandError(str(error), hint=hint, code=USAGE) from None
 
 
 def _plan(text: str, test: OperatorTest) -> Plan:

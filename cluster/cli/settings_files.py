@@ -29,18 +29,18 @@ def kubelet(path: str | None) -> Object:
     from cluster.kubelet import configuration
 
     hint = "see kubelet.config.k8s.io/v1beta1 KubeletConfiguration"
-    parsed: Object = _read(path, configuration.parse, hint, lenient=True)[1]
+    parsed: Object = _read(path, configuration.parse, hint, configuration.FIELDS, lenient=True)[1]
     return parsed
 
 
 def scheduler(path: str | None) -> Object:
     if not path:
         return {}
-    from cluster.scheduler.plugins.profiles import settings_of
+    from cluster.scheduler.plugins.profiles import FIELDS, settings_of
     from cluster.scheduler.plugins.registry import Registry
 
     hint = "see kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration"
-    return _read(path, lambda given: settings_of(given, Registry()), hint)[0]
+    return _read(path, lambda given: settings_of(given, Registry()), hint, FIELDS)[0]
 
 
 def cloud(path: str | None, provider: str) -> Object:
@@ -55,21 +55,27 @@ def audit_policy(path: str | None) -> str:
     """The path."""
     if not path:
         return ""
-    from cluster.apiserver.audit.policy import Policy
+    from cluster.apiserver.audit.policy import FIELDS, Policy
 
-    _read(path, Policy, "see audit.k8s.io/v1 Policy", lenient=True)
+    _read(path, Policy, "see audit.k8s.io/v1 Policy", FIELDS, lenient=True)
     return path
 
 
 def _read(
-    path: str, use: Callable[[Object], Any], hint: str, *, lenient: bool = False
+    path: str,
+    use: Callable[[Object], Any],
+    hint: str,
+    fields: config_files.Fields | None = None,
+    *,
+    lenient: bool = False,
 ) -> tuple[Object, Any]:
-    """What the file says, and what `use` makes of it."""
+    """Return the file's object and the result of calling `use` with the object."""
+    data = Path(path).read_bytes()
     try:
-        given = config_files.parse(Path(path).read_bytes(), path, lenient=lenient)
+        return config_files.read(
+            data, path, lambda given: (given, use(given)), fields, lenient=lenient
+        )
     except ValueError as error:
         raise CommandError(str(error), hint=hint, code=USAGE) from None
-    try:
-        return given, use(given)
-    except (ValueError, TypeError, AttributeError, KeyError) as error:
+    except (TypeError, AttributeError, KeyError) as error:
         raise CommandError(f"{path}: {error}", hint=hint, code=USAGE) from error

@@ -148,12 +148,9 @@ def _add_fleet(cluster: compose.ClusterSpec) -> str:
 def _put_rules(cluster: compose.ClusterSpec, path: str) -> None:
     try:
         text = config_files.text(Path(path).read_bytes(), path)
+        parsing.rules(text, path)
     except ValueError as error:
         raise CommandError(str(error), code=USAGE) from None
-    try:
-        parsing.rules(text)
-    except parsing.BehaviourError as error:
-        raise CommandError(f"{path}: {error}", code=USAGE) from error
     metadata = {"name": fleet.RULES_NAME, "namespace": fleet.RULES_NAMESPACE}
     config: dict[str, Any] = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
     config["data"] = {fleet.RULES_KEY: text}

@@ -8,8 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from actors import added
 from actors.errors import ActorError
 from actors.hosts import ray_head
@@ -137,6 +135,6 @@ def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
     """Certificates are new. Returns the file if it is not kubectl's usual one."""
     noted = connections.recorded(cluster)
     path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
-    config = yaml.safe_load(Path(cluster.path("kubeconfig")).read_text(encoding="utf-8"))
+    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
     kubeconfig.merge(path, config)
     return None if path == kubeconfig.default_path().absolute() else path

@@ -72,7 +72,7 @@ def _profile(name: str) -> profiles.Profile:
         return profiles.read(name)
     except (OSError, ValueError) as error:
         hint = f"give {profiles.KUBERNETES}, {profiles.FAULTS}, or a file of the kind StressProfile"
-        raise CommandError(f"profile {name}: {error}", hint=hint, code=USAGE) from None
+        raise CommandError(f"cannot read the profile: {error}", hint=hint, code=USAGE) from None
 
 
 def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:

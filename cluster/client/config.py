@@ -14,6 +14,16 @@ from typing import Any
 from actors.tls import client_context
 from cluster.machinery import config_files
 
+_USER = config_files.strings(
+    "token", "client-certificate", "client-certificate-data", "client-key", "client-key-data"
+)
+_CLUSTER = config_files.strings("server", "certificate-authority", "certificate-authority-data")
+_FIELDS = {
+    "clusters": [{"cluster": _CLUSTER}],
+    "users": [{"user": _USER}],
+    "contexts": [{"context": {}}],
+}
+
 
 @dataclass(frozen=True)
 class ClientConfig:
@@ -34,7 +44,7 @@ class ClientConfig:
     @classmethod
     def from_kubeconfig(cls, path: str, context: str = "") -> ClientConfig:
         """The named (or current) context of a kubeconfig. Raises ValueError if it is not there."""
-        document = config_files.parse(Path(path).read_bytes(), path, lenient=True)
+        document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
         chosen = _named(document, "contexts", context or document.get("current-context", ""))
         cluster = _named(document, "clusters", chosen["context"]["cluster"])["cluster"]
         user = _named(document, "users", chosen["context"]["user"])["user"]
@@ -60,7 +70,7 @@ class ClientConfig:
 
 def users_of(path: str) -> dict[str, ClientConfig]:
     """The users of a kubeconfig file, without servers. Raises OSError or ValueError."""
-    document = config_files.parse(Path(path).read_bytes(), path, lenient=True)
+    document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
     folder = Path(path).parent
     return {each["name"]: _user(each["user"], folder) for each in document.get("users") or ()}
 

@@ -20,6 +20,7 @@ from cluster.kubelet.shipping import metric_shipper, shipper
 from cluster.machinery import quantity
 from cluster.machinery.cel.clock import parse_duration
 from cluster.machinery.cel.errors import EvaluationError
+from cluster.machinery.config_files import FieldError
 from cluster.machinery.meta import Object
 
 KIND = ("kubelet.config.k8s.io/v1beta1", "KubeletConfiguration")
@@ -130,6 +131,17 @@ _FIELDS: Mapping[str, tuple[str, Callable[[Any], Any]]] = {
     "shipMetrics": ("ship_metrics", _checked(metric_shipper.target)),
 }
 
+_TYPES: Mapping[Callable[[Any], Any], Any] = {
+    bool: bool,
+    int: int,
+    _count: int,
+    str: str,
+    _seconds: str,
+    list: [str],
+    **{convert: {"*": str} for convert in (_texts, _graces, _amounts, _backoff, _swap, _providers)},
+}
+FIELDS = {name: _TYPES.get(convert, object) for name, (_, convert) in _FIELDS.items()}
+"""The types of a file's fields, which follow from their conversions."""
 
 _ONLY: Mapping[str, tuple[Any, ...]] = {
     "memoryManagerPolicy": ("None",),
@@ -151,16 +163,16 @@ def parse(given: Object) -> Object:
         if name in _ONLY:
             if value not in _ONLY[name]:
                 known = " and ".join(map(json.dumps, _ONLY[name]))
-                raise ValueError(f"{name}: only {known} is possible here")
+                raise FieldError(name, f"{name}: only {known} is possible here")
             continue
         if name not in _FIELDS:
             known = ", ".join(sorted(_FIELDS))
-            raise ValueError(f"{name} is not supported here; there are {known}")
+            raise FieldError(name, f"{name} is not supported here; there are {known}")
         key, convert = _FIELDS[name]
         try:
             _put(found, key, convert(value))
         except (ValueError, TypeError, AttributeError, KeyError) as error:
-            raise ValueError(f"{name}: {error}") from None
+            raise FieldError(name, f"{name}: {error}") from None
     thresholds.parse(found)
     Thresholds(**found.get("image_gc", {}))
     Verification(**found.get("image_credentials", {}))

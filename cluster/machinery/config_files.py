@@ -1,7 +1,7 @@
-"""What stands in files that people write: settings, policies, kubeconfigs. Pure.
+"""Reads configuration files: settings, policies and kubeconfigs. Pure.
 
-Editors and shells save text in several ways: with a byte-order mark, or as UTF-16, as PowerShell's
-`>` does. What is not understood is a ValueError that names the file, the line and the cause.
+Files may have a byte-order mark or be UTF-16, as PowerShell's `>` writes them. Every problem is a
+ValueError that names the file and the cause, and the line and field where they are known.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import codecs
 import contextlib
 import difflib
 import logging
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
 
 import yaml
 
@@ -23,7 +23,19 @@ from cluster.machinery.meta import Object
 log = logging.getLogger(__name__)
 
 Fields = Mapping[str, Any]
-"""By name, each with its own fields; none: whatever it has."""
+"""The type of each field: `bool`, `int`, `float`, `str`, `object` (any value), `[type]` for a list,
+or nested Fields. The name "*" matches every other field."""
+T = TypeVar("T")
+
+_TRUE = ("true", "yes", "y", "on", "1")
+_EXPECTED = {
+    bool: "true or false, without quotes",
+    int: "an integer",
+    float: "a number",
+    str: "a string",
+    list: "a list",
+    dict: "a mapping",
+}
 
 _MARKS = {
     codecs.BOM_UTF8: "utf-8-sig",
@@ -32,6 +44,14 @@ _MARKS = {
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
+
+
+class FieldError(ValueError):
+    """An error in a field such as `rules[0].level`, whose line `locating` adds to the message."""
+
+    def __init__(self, field: str, message: str) -> None:
+        super().__init__(message)
+        self.field = field
 
 
 def text(data: bytes, path: str) -> str:
@@ -54,28 +74,62 @@ def _encoding(data: bytes) -> str:
     return "utf-16-be" if data[:1] == b"\0" else "utf-8"
 
 
-def parse(data: bytes, path: str, *, lenient: bool = False) -> Object:
+def read(
+    data: bytes,
+    path: str,
+    use: Callable[[Object], T],
+    fields: Fields | None = None,
+    *,
+    lenient: bool = False,
+) -> T:
+    """Parse a file and pass its object to `use`, whose errors get the file's name and line."""
+    document = parse(data, path, fields, lenient=lenient)
+    with locating(data, path):
+        return use(document)
+
+
+def parse(data: bytes, path: str, fields: Fields | None = None, *, lenient: bool = False) -> Object:
     """Return the YAML or JSON object in a file; an empty file is an empty object.
 
-    Content that would be dropped is an error. With `lenient`, for formats in which Kubernetes
-    accepts such content, it is logged as a warning.
+    The types of `fields` are checked, and other fields are allowed. See `load` for `lenient`.
     """
-    found: Any = next(iter(parse_all(data, path)), {})
-    if not isinstance(found, dict):
+    found = load(data, path, lenient=lenient)
+    if not isinstance(found, dict | None):
         raise ValueError(f"{path}: not a YAML object")
-    for line, problem in _dropped(text(data, path)):
+    with locating(data, path):
+        check(found or {}, fields or {})
+    return found or {}
+
+
+def load(data: bytes, path: str, *, lenient: bool = False, yaml_1_1: bool = False) -> Any:
+    """Return the first document of a file, or None if the file is empty.
+
+    Content that would be dropped is an error. With `lenient`, for formats in which Kubernetes
+    accepts such content, it is logged as a warning. With `yaml_1_1`, scalars follow YAML 1.1
+    instead of Kubernetes: `y` is a string, `1.0` is a float, and keys may be numbers.
+    """
+    documents, source = parse_all(data, path), text(data, path)
+    for line, problem in _dropped(source):
         if not lenient:
             raise ValueError(f"{path}:{line}: {problem}")
         log.warning("%s:%d: %s", path, line, problem)
-    return found
+    if yaml_1_1:
+        with contextlib.suppress(yaml.YAMLError, ValueError):
+            documents = [each for each in yaml.safe_load_all(source) if each is not None]
+    return next(iter(documents), None)
+
+
+def _nodes(source: str) -> list[yaml.Node]:
+    """Return the syntax tree of each document that is not empty."""
+    try:
+        return [each for each in yaml.compose_all(source, Loader) if each.value != ""]
+    except yaml.YAMLError:
+        return []  # Some valid JSON, such as an escaped surrogate pair, is not valid YAML.
 
 
 def _dropped(source: str) -> Iterator[tuple[int, str]]:
     """Yield the line and description of a second document and of each duplicate key."""
-    try:
-        documents = [each for each in yaml.compose_all(source, Loader) if each.value != ""]
-    except yaml.YAMLError:
-        return  # Some valid JSON, such as an escaped surrogate pair, is not valid YAML.
+    documents = _nodes(source)
     for extra in documents[1:2]:
         yield extra.start_mark.line + 1, "a second YAML document is not read; remove it"
     waiting, seen = documents[:1], set()
@@ -121,33 +175,91 @@ def of_kind(
     fields: Fields | None = None,
     *,
     lenient: bool = False,
+    closed: bool = False,
 ) -> Object:
-    """`parse`, of a file that must be of this kind, in one of these apiVersions. `fields`: those
-    that it may have."""
+    """Parse a file that must have this kind and one of these apiVersions. See `check`."""
     found = parse(data, path, lenient=lenient)
     if found.get("kind") != kind or found.get("apiVersion") not in versions:
         raise ValueError(f"{path}: not an {kind} of {versions[0]}")
-    if fields is not None:
-        _refuse_unknown(found, {"kind": {}, "apiVersion": {}, **fields}, path, "")
+    with locating(data, path):
+        check(found, {**strings("kind", "apiVersion"), **(fields or {})}, closed=closed)
     return found
 
 
-def named(*names: str) -> Fields:
-    """Fields that have no fields themselves."""
-    return {name: {} for name in names}
+def strings(*names: str) -> Fields:
+    return dict.fromkeys(names, str)
 
 
-def _refuse_unknown(given: Any, fields: Fields, path: str, at: str) -> None:
-    """A rule under a name that nobody reads would not be kept."""
-    for number, each in enumerate(given if isinstance(given, list) else ()):
-        _refuse_unknown(each, fields, path, f"{at}[{number}]")
-    for name, value in given.items() if isinstance(given, dict) else ():
-        place = f"{at}.{name}".lstrip(".")
-        if fields and name not in fields:
-            near = difflib.get_close_matches(str(name), fields, 1)
-            hint = f"did you mean {near[0]}?" if near else f"there are {', '.join(sorted(fields))}"
-            raise ValueError(f'{path}: unknown field "{place}": {hint}')
-        _refuse_unknown(value, fields.get(name) or {}, path, place)
+def check(value: Any, expected: Any, field: str = "", *, closed: bool = False) -> None:
+    """Raise FieldError if a value has the wrong type or, with `closed`, an unknown field."""
+    kind = type(expected) if isinstance(expected, list | dict) else expected
+    if not _is_readable_as(value, kind):
+        raise FieldError(field, f"{field}: expected {_EXPECTED[kind]}, found {_shown(value)}")
+    for number, each in enumerate(value if kind is list else ()):
+        check(each, expected[0], f"{field}[{number}]", closed=closed)
+    for name, each in value.items() if kind is dict else ():
+        place = f"{field}.{name}" if field else name
+        inner = expected.get(name, expected.get("*"))
+        if inner is None and closed:
+            near = difflib.get_close_matches(name, expected, 1)
+            hint = f"did you mean {near[0]}?" if near else f"use {', '.join(sorted(expected))}"
+            raise FieldError(place, f'unknown field "{place}": {hint}')
+        # Readers treat an empty value as an unset field, but would read `false` as the number 0.
+        if inner is not None and (each or (each is False and inner in (int, float))):
+            check(each, inner, place, closed=closed)
+
+
+def _is_readable_as(value: Any, kind: type) -> bool:
+    """Accept a value of the type, or one that converts to the intended value, such as "10"."""
+    if kind is bool:
+        return not value or str(value).lower() in _TRUE
+    if kind in (int, float):
+        try:
+            kind(str(value))
+        except ValueError:
+            return False
+        return True
+    if kind is str:
+        return not isinstance(value, bool | list | dict)
+    return isinstance(value, kind)
+
+
+def _shown(value: Any) -> str:
+    """Describe a value without showing a string that could be a secret."""
+    if isinstance(value, list | dict):
+        return _EXPECTED[type(value)]
+    if isinstance(value, str):
+        return f'the string "{value}"' if len(value) <= len("disabled") else "a string"
+    return json_codec.encode(value).decode()
+
+
+@contextlib.contextmanager
+def locating(data: bytes, path: str) -> Iterator[None]:
+    """Prefix each ValueError with the file's name and, for a FieldError, the field's line."""
+    try:
+        yield
+    except FieldError as error:
+        lines = [f":{_line(node, error.field)}" for node in _nodes(text(data, path))[:1]]
+        raise ValueError(f"{path}{''.join(lines)}: {error}") from None
+    except ValueError as error:
+        raise ValueError(f"{path}: {error}") from error
+
+
+def _line(node: yaml.Node, field: str) -> int:
+    """Return the line of a field, or of its closest ancestor that is in the file."""
+    start, rest = node, f"{field}."
+    while True:
+        children = []
+        if isinstance(node, yaml.MappingNode):
+            children = [(str(key.value), key, value) for key, value in node.value]
+        elif isinstance(node, yaml.SequenceNode):
+            children = [(f"[{number}]", each, each) for number, each in enumerate(node.value)]
+        matches = [each for each in children if rest.startswith((f"{each[0]}.", f"{each[0]}["))]
+        if not matches:
+            return int(start.start_mark.line) + 1
+        # Keys may contain dots, so the longest match wins; among duplicates, the last one is read.
+        name, start, node = max(reversed(matches), key=lambda each: len(each[0]))
+        rest = rest.removeprefix(name).removeprefix(".")
 
 
 def _describe(error: BadRequest, path: str, body: bytes) -> str:

@@ -71,9 +71,9 @@ def cluster(seeds: str, **options: Any) -> None:
 def experiment(file: Path, seeds: str, workers: int, verbose: bool) -> None:
     """Run an experiment of `raykube chaos` as `cluster`, with its faults."""
     try:
-        found = read(config_files.parse(file.read_bytes(), str(file)))
+        found = config_files.read(file.read_bytes(), str(file), read)
     except ValueError as error:
-        raise click.ClickException(f"{file}: {error}") from None
+        raise click.ClickException(str(error)) from None
     if refused := [*refusals(found)]:
         raise click.ClickException(f"{file}: {'; '.join(refused)}")
     schedule = OfExperiment(found, f"scripts/simulate experiment {shlex.quote(str(file))} --seeds ")

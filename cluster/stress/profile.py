@@ -27,7 +27,7 @@ def read(name: str) -> Profile:
     """Raises OSError, or ValueError with everything that is wrong."""
     own = resources.files(__package__)
     file = own.joinpath("profiles", f"{name}.yaml") if name in (KUBERNETES, FAULTS) else Path(name)
-    return parse(config_files.parse(file.read_bytes(), name))
+    return config_files.read(file.read_bytes(), name, parse)
 
 
 def parse(document: Object) -> Profile:

@@ -42,6 +42,27 @@ CONFIGURED: Mapping[str, tuple[str, ...]] = {
     "PodNodeSelector": (),
 }
 """The plugins that take a configuration, and its kind."""
+_FIELDS = {"plugins": [{"name": str, "path": str, "configuration": {}}]}
+_PLUGIN_FIELDS: Mapping[str, config_files.Fields] = {
+    "PodSecurity": {
+        "defaults": {"*": str},
+        "exemptions": {"usernames": [str], "namespaces": [str], "runtimeClasses": [str]},
+    },
+    "ResourceQuota": {"limitedResources": [{"matchContains": [str], "matchScopes": [{}]}]},
+    "EventRateLimit": {"limits": [{"type": str, "qps": float, "burst": float, "cacheSize": int}]},
+    "PodTolerationRestriction": {"default": [{}], "whitelist": [{}]},
+    "MutatingAdmissionWebhook": {"kubeConfigFile": str},
+    "ValidatingAdmissionWebhook": {"kubeConfigFile": str},
+    "ImagePolicyWebhook": {
+        "imagePolicy": {
+            "kubeConfigFile": str,
+            "allowTTL": float,
+            "denyTTL": float,
+            "defaultAllow": bool,
+        }
+    },
+    "PodNodeSelector": {"podNodeSelectorPluginConfig": {"*": str}},
+}
 
 
 @dataclass(frozen=True)
@@ -76,8 +97,14 @@ def read(enable: Sequence[str] = (), disable: Sequence[str] = (), path: str = ""
 
 
 def _configurations(path: Path) -> Mapping[str, Object]:
-    document = config_files.of_kind(path.read_bytes(), str(path), KIND, [API_VERSION], lenient=True)
-    return dict(_plugin(path, each) for each in document.get("plugins") or ())
+    data = path.read_bytes()
+    document = config_files.of_kind(data, str(path), KIND, [API_VERSION], _FIELDS, lenient=True)
+    entries = document.get("plugins") or ()
+    with config_files.locating(data, str(path)):
+        for number, entry in enumerate(entries):
+            fields = {"configuration": _PLUGIN_FIELDS.get(entry.get("name"))}
+            config_files.check(entry, fields, f"plugins[{number}]")
+    return dict(_plugin(path, each) for each in entries)
 
 
 def _plugin(path: Path, entry: Object) -> tuple[str, Object]:
@@ -88,7 +115,9 @@ def _plugin(path: Path, entry: Object) -> tuple[str, Object]:
     found = entry.get("configuration")
     if found is None and entry.get("path"):
         other = path.parent / entry["path"]
-        found = config_files.parse(other.read_bytes(), str(other), lenient=True)
+        found = config_files.parse(
+            other.read_bytes(), str(other), _PLUGIN_FIELDS[name], lenient=True
+        )
     found = found or {}
     if kinds and found and found.get("kind") not in kinds:
         raise ValueError(f"{path}: {name} is configured by a {_either(kinds)}")

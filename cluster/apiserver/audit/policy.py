@@ -20,6 +20,14 @@ NONE, METADATA, REQUEST, REQUEST_RESPONSE = LEVELS = (
 RECEIVED, STARTED, COMPLETE = "RequestReceived", "ResponseStarted", "ResponseComplete"
 STAGES = frozenset({RECEIVED, STARTED, COMPLETE, "Panic"})
 Object = Mapping[str, Any]
+_OMISSIONS = {"omitStages": [str], "omitManagedFields": bool}
+_RULE = {
+    **_OMISSIONS,
+    **{name: [str] for name in ("users", "userGroups", "verbs", "namespaces", "nonResourceURLs")},
+    "level": str,
+    "resources": [{"group": str, "resources": [str], "resourceNames": [str]}],
+}
+FIELDS = {**_OMISSIONS, "rules": [_RULE]}
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +62,7 @@ class Policy:
 
 def load(path: str) -> Policy:
     """From a file. Raises OSError and ValueError."""
-    return Policy(config_files.parse(Path(path).read_bytes(), path, lenient=True))
+    return config_files.read(Path(path).read_bytes(), path, Policy, FIELDS, lenient=True)
 
 
 def _verdict(rule: Object, document: Object, omitted: frozenset[str]) -> Verdict:

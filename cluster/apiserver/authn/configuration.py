@@ -16,29 +16,29 @@ from cluster.apiserver.authn.oidc import JwtIssuer
 from cluster.apiserver.authn.user import Identified
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery import config_files
-from cluster.machinery.config_files import named
+from cluster.machinery.config_files import strings
 
 Object = Mapping[str, Any]
 KIND = "AuthenticationConfiguration"
 VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1"))
-_CLAIM = named("claim", "expression")
-_PREFIXED = {**_CLAIM, **named("prefix")}
-FIELDS = {
-    "jwt": {
-        "issuer": named("url", "discoveryURL", "certificateAuthority", "audiences",
-                        "audienceMatchPolicy", "egressSelectorType"),
-        "claimValidationRules": named("claim", "requiredValue", "expression", "message"),
-        "claimMappings": {
-            "username": _PREFIXED,
-            "groups": _PREFIXED,
-            "uid": _CLAIM,
-            "extra": named("key", "valueExpression"),
-        },
-        "userValidationRules": named("expression", "message"),
-        "signingAlgorithms": {},
+_CLAIM = strings("claim", "expression")
+_PREFIXED = {**_CLAIM, "prefix": str}
+_ISSUER = strings(
+    "url", "discoveryURL", "certificateAuthority", "audienceMatchPolicy", "egressSelectorType"
+)
+_JWT = {
+    "issuer": {**_ISSUER, "audiences": [str]},
+    "claimValidationRules": [{**_CLAIM, "requiredValue": object, "message": str}],
+    "claimMappings": {
+        "username": _PREFIXED,
+        "groups": _PREFIXED,
+        "uid": _CLAIM,
+        "extra": [strings("key", "valueExpression")],
     },
-    "anonymous": {"enabled": {}, "conditions": named("path")},
-}  # fmt: skip
+    "userValidationRules": [strings("expression", "message")],
+    "signingAlgorithms": [str],
+}
+FIELDS = {"jwt": [_JWT], "anonymous": {"enabled": bool, "conditions": [strings("path")]}}
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Authentication:
 def parse(text: bytes, path: str, seams: Seams, own: str) -> Authentication:
     """From the text of a file; `own`: the issuer of service accounts' tokens. Raises ValueError,
     LookupError, TypeError."""
-    document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS)
+    document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     issuers = [JwtIssuer(seams, entry) for entry in document.get("jwt") or ()]
     urls = [issuer.url for issuer in issuers]
     if len({*urls}) < len(urls):
@@ -69,7 +69,7 @@ def parse(text: bytes, path: str, seams: Seams, own: str) -> Authentication:
     if own in urls:
         raise ValueError(f"{path}: {own} is this server's own issuer, of service accounts' tokens")
     found = document.get("anonymous")
-    return Authentication(issuers, None if found is None else _anonymous(found))
+    return Authentication(issuers, None if found is None else _anonymous(found or {}))
 
 
 def _anonymous(config: Object) -> Anonymous:

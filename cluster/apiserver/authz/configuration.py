@@ -23,24 +23,20 @@ from cluster.apiserver.authz.attributes import (
 from cluster.apiserver.authz.conditions import MatchConditions
 from cluster.apiserver.authz.webhook import WebhookAuthorizer
 from cluster.machinery import config_files
-from cluster.machinery.config_files import named
+from cluster.machinery.config_files import strings
 
 Object = Mapping[str, Any]
 KIND = "AuthorizationConfiguration"
 VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1"))
-FIELDS = {
-    "authorizers": {
-        "type": {},
-        "name": {},
-        "webhook": {
-            **named("authorizedTTL", "cacheAuthorizedRequests", "unauthorizedTTL",
-                    "cacheUnauthorizedRequests", "timeout", "subjectAccessReviewVersion",
-                    "matchConditionSubjectAccessReviewVersion", "failurePolicy"),
-            "connectionInfo": named("type", "kubeConfigFile"),
-            "matchConditions": named("expression"),
-        },
-    },
-}  # fmt: skip
+_WEBHOOK_FIELDS = {
+    **strings("authorizedTTL", "unauthorizedTTL", "timeout", "failurePolicy"),
+    **strings("subjectAccessReviewVersion", "matchConditionSubjectAccessReviewVersion"),
+    "cacheAuthorizedRequests": bool,
+    "cacheUnauthorizedRequests": bool,
+    "connectionInfo": strings("type", "kubeConfigFile"),
+    "matchConditions": [strings("expression")],
+}
+FIELDS = {"authorizers": [{"type": str, "name": str, "webhook": _WEBHOOK_FIELDS}]}
 MAX_TIMEOUT_S = 30.0
 WEBHOOK = "Webhook"
 Own = Mapping[str, Authorizer]
@@ -74,7 +70,7 @@ class Configured:
 
 def parse(text: bytes, path: str, seams: Seams, own: Own) -> Configured:
     """From the text of a file. Raises ValueError, LookupError, TypeError, OSError."""
-    document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS)
+    document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
     if not entries:
         raise ValueError("authorizers: at least one authorization mode must be defined")
@@ -113,7 +109,7 @@ def _webhook(name: str, config: Object, seams: Seams) -> Authorizer:
         raise ValueError(f'{where}: failurePolicy must be "NoOpinion" or "Deny"')
     if config.get("subjectAccessReviewVersion") not in ("v1", None):
         raise ValueError(f"{where}: only v1 of SubjectAccessReview is supported")
-    timeout_s = seconds(config.get("timeout") or "")
+    timeout_s = seconds(str(config.get("timeout") or ""))
     if not 0 < timeout_s <= MAX_TIMEOUT_S:
         raise ValueError(f"{where}: timeout must be more than 0s and at most 30s")
     failing = Decision(DENY, f"{name}: webhook failed") if _denies(config) else NONE
@@ -136,7 +132,7 @@ def _denies(config: Object) -> bool:
 
 
 def _ttl_s(config: Object, ttl: str, cached: str, usual: str) -> float:
-    return 0.0 if config.get(cached) is False else seconds(config.get(ttl) or usual)
+    return 0.0 if config.get(cached) in (False, 0) else seconds(str(config.get(ttl) or usual))
 
 
 def seconds(text: str) -> float:

@@ -10,6 +10,7 @@ from cluster.machinery import config_files
 
 KIND = "TracingConfiguration"
 VERSIONS = tuple(f"apiserver.config.k8s.io/{v}" for v in ("v1", "v1beta1", "v1alpha1"))
+FIELDS = {"endpoint": str, "samplingRatePerMillion": int}
 USUAL = "localhost:4317"
 
 
@@ -20,8 +21,8 @@ class Tracing(NamedTuple):
 
 def load(path: str) -> Tracing:
     """From a file. Raises OSError and ValueError."""
-    fields = config_files.named("endpoint", "samplingRatePerMillion")
-    document = config_files.of_kind(Path(path).read_bytes(), path, KIND, VERSIONS, fields)
+    data = Path(path).read_bytes()
+    document = config_files.of_kind(data, path, KIND, VERSIONS, FIELDS, closed=True)
     per_million = int(document.get("samplingRatePerMillion") or 0)
     if not 0 <= per_million <= MILLION:
         text = f"samplingRatePerMillion must be between 0 and {MILLION}"

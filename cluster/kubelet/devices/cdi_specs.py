@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import os
 from collections.abc import Iterable
-from typing import Any
 
-import yaml
-
+from cluster.machinery import config_files
 from cluster.machinery.meta import Object
 
-_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_EDITS = {"env": [str], "deviceNodes": [{}], "mounts": [{"options": [str]}], "hooks": [{}]}
+_FIELDS = {"kind": str, "containerEdits": _EDITS, "devices": [{"containerEdits": _EDITS}]}
 log = logging.getLogger(__name__)
 
 
@@ -28,9 +26,8 @@ def _files(folder: str) -> list[str]:
 
 def _read(path: str) -> Object | None:
     try:
-        with open(path, encoding="utf-8") as file:
-            found = json.load(file) if path.endswith(".json") else yaml.load(file, _LOADER)
-    except (OSError, ValueError, yaml.YAMLError) as error:
-        log.warning("the CDI spec %s cannot be read: %s", path, error)
+        with open(path, "rb") as file:
+            return config_files.parse(file.read(), path, _FIELDS, lenient=True)
+    except (OSError, ValueError) as error:
+        log.warning("skipping a CDI spec that cannot be read: %s", error)
         return None
-    return found if isinstance(found, dict) else None

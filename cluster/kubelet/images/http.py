@@ -166,7 +166,11 @@ def _head(
 
 
 def _context(at: Endpoint) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=at.ca or None)
+    try:
+        context = ssl.create_default_context(cafile=at.ca or None)
+    except OSError as error:
+        cause = f"cannot load the ca file {at.ca} of {at.authority} on this node: {error.strerror}"
+        raise Unanswered(f"{cause}; install the file or correct `ca` in --registries") from None
     if at.insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

@@ -12,6 +12,16 @@ from cluster.machinery.meta import Object
 
 KIND = ("kubelet.config.k8s.io/v1", "CredentialProviderConfig")
 API = "credentialprovider.kubelet.k8s.io/v1"
+_PROVIDER = {
+    "matchImages": [str],
+    "args": [str],
+    "env": [config_files.strings("name", "value")],
+    "tokenAttributes": {
+        "requireServiceAccount": bool,
+        "requiredServiceAccountAnnotationKeys": [str],
+        "optionalServiceAccountAnnotationKeys": [str],
+    },
+}
 
 
 @dataclass(frozen=True)
@@ -85,6 +95,6 @@ def read(path: str) -> list[Provider]:
     """Raises ValueError, also for a file that is not there."""
     try:
         with open(path, "rb") as file:
-            return parse(config_files.parse(file.read(), path))
+            return config_files.read(file.read(), path, parse, {"providers": [_PROVIDER]})
     except OSError as error:
         raise ValueError(f"{path}: {error.strerror}") from None

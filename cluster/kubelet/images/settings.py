@@ -13,6 +13,7 @@ All of it may be left out.
 from __future__ import annotations
 
 import ipaddress
+import logging
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -20,9 +21,13 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from cluster.kubelet.images.names import DEFAULT_REGISTRY
+from cluster.machinery import config_files
+from cluster.machinery.config_files import FieldError
+
+log = logging.getLogger(__name__)
 
 _HOSTS = {DEFAULT_REGISTRY: "registry-1.docker.io"}
-_KEYS = {"mirrors", "server", "plain_http", "insecure", "ca"}
+_FIELDS = {"mirrors": [str], "server": str, "plain_http": bool, "insecure": bool, "ca": str}
 
 
 @dataclass(frozen=True)
@@ -93,33 +98,30 @@ def check_file(value: Mapping[str, Any]) -> None:
 
     `parse` omits these checks so that clusters with such settings already saved still start.
     """
-    parse(value)
+    config_files.check(value, {"*": _FIELDS}, closed=True)
     for name, given in value.items():
         if "://" in name:
             hint = "use the bare host name, and `plain_http: true` for HTTP"
-            raise ValueError(f"registries: {name}: a key must not have a scheme; {hint}")
-        entry = given or {}
-        for key in ("plain_http", "insecure"):
-            if (flag := entry.get(key)) and str(flag).lower() not in ("true", "yes", "on", "1"):
-                raise ValueError(
-                    f"registries: {name}: {key} is {flag!r}; use true or false, unquoted"
-                )
-        if (ca := entry.get("ca")) and not os.path.isfile(str(ca)):
-            raise ValueError(f"registries: {name}: ca file {ca} does not exist; correct the path")
+            raise FieldError(name, f"registries: {name}: a key must not have a scheme; {hint}")
+        # Nodes read the file, and they may run on other hosts.
+        if (ca := _registry(name, given).ca) and not os.path.isfile(ca):
+            text = "registries: %s: ca file %s is not on this host; it must exist on every node"
+            log.warning(text, name, ca)
 
 
 def _registry(name: str, value: Any) -> Registry:
     if not isinstance(value or {}, Mapping):
         raise ValueError(f"registries: {name}: settings are wanted")
     value = dict(value or {})
-    if unknown := set(value) - _KEYS:
+    if unknown := set(value) - set(_FIELDS):
         raise ValueError(f"registries: {name}: unknown setting {sorted(unknown)[0]!r}")
     mirrors = value.get("mirrors") or []
     if not isinstance(mirrors, list) or not all(_is_url(each) for each in mirrors):
-        raise ValueError(f"registries: {name}: mirrors are a list of http or https URLs")
+        text = f"registries: {name}: mirrors are a list of http or https URLs"
+        raise FieldError(f"{name}.mirrors", text)
     server = value.get("server") or ""
     if server and not _is_url(server):
-        raise ValueError(f"registries: {name}: server is an http or https URL")
+        raise FieldError(f"{name}.server", f"registries: {name}: server is an http or https URL")
     plain, insecure = bool(value.get("plain_http")), bool(value.get("insecure"))
     return Registry(tuple(mirrors), server, plain, insecure, str(value.get("ca") or ""))
 

@@ -9,8 +9,6 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-import yaml
-
 from cluster.kubelet.simulated.behaviour import (
     Answer,
     Behaviour,
@@ -23,7 +21,7 @@ from cluster.kubelet.simulated.behaviour import (
     StartError,
 )
 from cluster.kubelet.simulated.usage import Amount, Course, Usage
-from cluster.machinery import quantity
+from cluster.machinery import config_files, quantity
 from cluster.machinery.meta import Object
 
 ANNOTATION = "raykube.dev/simulate"
@@ -82,10 +80,25 @@ def _status(value: object) -> str:
     return {True: "True", False: "False"}.get(value, str(value))  # type: ignore[call-overload,no-any-return]
 
 
-def rules(text: str) -> tuple[Rule, ...]:
-    """A YAML list of behaviours, each with what it is to `match`. Raises BehaviourError."""
-    found = _typed(_yaml(text) or [], list, "the rules")
-    return tuple(_rule(_typed(entry, dict, f"rule {n}"), n) for n, entry in enumerate(found, 1))
+def rules(text: str, path: str = "") -> tuple[Rule, ...]:
+    """Parse a YAML list of behaviours, each with a `match`. Raises BehaviourError.
+
+    Duplicate keys are errors in a new file, which has a `path`, and warnings in stored rules.
+    """
+    name = path or "the rules"
+    entries = _typed(_yaml(text, name, lenient=not path) or [], list, name)
+    try:
+        with config_files.locating(text.encode(), name):
+            return tuple(_located_rule(entry, index) for index, entry in enumerate(entries))
+    except ValueError as error:
+        raise BehaviourError(str(error)) from None
+
+
+def _located_rule(entry: Any, index: int) -> Rule:
+    try:
+        return _rule(_typed(entry, dict, f"rule {index + 1}"), index + 1)
+    except BehaviourError as error:
+        raise config_files.FieldError(f"[{index}]", str(error)) from None
 
 
 def _rule(entry: Object, number: int) -> Rule:
@@ -260,16 +273,18 @@ def _known(values: Mapping[str, Any], keys: frozenset[str] | set[str]) -> None:
 
 
 def _mapping(text: str, keys: frozenset[str]) -> Object:
-    found: Object = _typed(_yaml(text), dict, ANNOTATION)
+    found: Object = _typed(_yaml(text, ANNOTATION, lenient=True), dict, ANNOTATION)
     _known(found, keys)
     return found
 
 
-def _yaml(text: str) -> Any:
+@lru_cache(maxsize=1024)
+def _yaml(text: str, name: str, *, lenient: bool) -> Any:
+    """Parse YAML. The result is shared between pods and must not be modified."""
     try:
-        return yaml.load(text, yaml.CSafeLoader)
-    except yaml.YAMLError as error:
-        raise BehaviourError(f"no YAML: {' '.join(str(error).split())}") from None
+        return config_files.load(text.encode(), name, lenient=lenient, yaml_1_1=True)
+    except ValueError as error:
+        raise BehaviourError(str(error)) from None
 
 
 def _typed(value: Any, kind: type, what: str) -> Any:

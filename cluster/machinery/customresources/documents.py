@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import copy
+import re
 
 from cluster.machinery.codec import yaml_codec
+from cluster.machinery.config_files import FieldError
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import parse, values
 from cluster.machinery.structural.expressions import Rules
 from cluster.machinery.validation.field import ErrorList
+
+_FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
+"""Matches the field at the start of a problem's description."""
 
 
 class Documents:
@@ -33,7 +38,7 @@ class Documents:
             self._kind.default(found)
             problems = self._invalid(found)
         if problems:
-            raise ValueError("; ".join(problems))
+            raise FieldError(_FIELD.findall(problems[0])[0], "; ".join(problems))
         return found
 
     def _invalid(self, found: Object) -> list[str]:

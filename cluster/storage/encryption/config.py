@@ -14,6 +14,8 @@ from cluster.machinery.codec import yaml_codec
 from cluster.storage.encryption.providers import Identity, Provider, make
 
 KIND, API_VERSION = "EncryptionConfiguration", "apiserver.config.k8s.io/v1"
+_PROVIDER = {"identity": object, "*": {"keys": [{"secret": str}]}}
+FIELDS = {"resources": [{"resources": [str], "providers": [_PROVIDER]}]}
 Providers = tuple[Provider, ...]
 """The first writes, all read."""
 
@@ -85,7 +87,7 @@ def load(path: str, seams: Seams) -> Rules:
 
 def parse(text: bytes, path: str, seams: Seams) -> Rules:
     """From the text of a file at `path`. Raises ValueError."""
-    document = config_files.of_kind(text, path, KIND, [API_VERSION])
+    document = config_files.of_kind(text, path, KIND, [API_VERSION], FIELDS)
     listed: list[tuple[str, Providers]] = []
     for entry in document.get("resources") or ():
         providers = tuple(p for each in entry["providers"] for p in _providers(each, seams))

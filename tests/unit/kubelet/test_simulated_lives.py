@@ -206,7 +206,7 @@ def test_a_nearer_word_wins_key_by_key() -> None:
         ("- {exit: {code: -1}}", "exit.code: a whole number"),
         ("- {exit: {share: 2}}", "exit.share: a number from 0 to 1"),
         ("- [1]", "rule 1: a mapping"),
-        ("{", "no YAML"),
+        ("{", "the rules:2:1: "),
     ],
 )
 def test_what_says_nothing_is_refused_with_its_place(text: str, said: str) -> None:

@@ -54,3 +54,36 @@ def test_a_file_that_loses_nothing_is_accepted() -> None:
 def test_a_lenient_format_warns_about_dropped_content(caplog: pytest.LogCaptureFixture) -> None:
     assert config_files.parse(b"a: 1\na: 2\n", "f", lenient=True) == {"a": 2}
     assert 'f:2: duplicate key "a"' in caplog.text
+
+
+FIELDS = {"rules": [{"open": bool, "count": int, "users": [str]}], "hosts": {"*": {"open": bool}}}
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('rules:\n- count: 1\n  open: "false"', "f:3: rules[0].open: expected true or false"),
+        ("rules:\n- {}\n- count: 1.5", "f:3: rules[1].count: expected an integer, found 1.5"),
+        ("rules:\n- count: no", "f:2: rules[0].count: expected an integer, found false"),
+        ("rules:\n- users: admin", 'f:2: rules[0].users: expected a list, found the string "admin'),
+        ("rules:\n- users:\n  - a\n  - no", "f:4: rules[0].users[1]: expected a string"),
+        ("hosts:\n  a: {}\n  a.b:\n    open: 2", "f:4: hosts.a.b.open: expected true or false"),
+        ('{"a": 1,\n "hosts": [1]}', "f:2: hosts: expected a mapping, found a list"),
+        ("a: &a {open: nope}\nrules:\n- <<: *a", "f:3: rules[0].open: expected true or false"),
+    ],
+)
+def test_a_wrong_type_is_reported_with_its_line_and_field(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match="^" + re.escape(message)):
+        config_files.parse(text.encode(), "f", FIELDS)
+
+
+@pytest.mark.parametrize(
+    "rule", ['{open: "true"}', "{open: 0}", '{count: "10"}', "{users: null}", "{other: 1}"]
+)
+def test_a_value_that_is_read_as_intended_is_accepted(rule: str) -> None:
+    assert config_files.parse(f"rules: [{rule}]".encode(), "f", FIELDS)["rules"]
+
+
+def test_a_type_error_does_not_show_a_secret() -> None:
+    with pytest.raises(ValueError, match=r"expected a list, found a string$"):
+        config_files.parse(b"rules: c2VjcmV0IGtleQ==", "f", FIELDS)

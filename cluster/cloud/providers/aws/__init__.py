@@ -16,10 +16,14 @@ from cluster.cloud.providers.aws.load_balancers import NetworkLoadBalancers
 from cluster.cloud.providers.aws.objects import EbsObjects
 from cluster.cloud.providers.aws.routes import VpcRoutes
 from cluster.controllers.framework import Context
+from cluster.machinery import config_files
+
+_FIELDS = {"region": str, "endpointURL": str, "subnets": [str], "routes": bool}
 
 
 def check(config: Mapping[str, Any]) -> None:
     """Raises ValueError for what `provider` would not take."""
+    config_files.check(config, _FIELDS, closed=True)
     Settings.parse(config)
 
 

@@ -17,6 +17,7 @@ from cluster.cloud.providers.ray.hosts import Hosts
 from cluster.cloud.providers.ray.instances import RayInstances
 from cluster.cloud.providers.ray.joining import MachineNodes
 from cluster.controllers.framework import Context, Controller
+from cluster.machinery import config_files
 from cluster.machinery.address_pools import Pool
 
 
@@ -38,4 +39,5 @@ def provider(context: Context) -> Provider:
 
 def check(config: Mapping[str, Any]) -> None:
     """Raises ValueError for what the autoscaler would not take."""
+    config_files.check(config, {"idleSeconds": float})
     scaling.settings(config)

@@ -309,3 +309,11 @@ def test_only_loopback_registries_fall_back_to_plain_http(
     assert "does not use TLS" in failure(store, f"{own.address}/other:1", **explicit)
     for registry in ("192.0.2.1:5000", "localhost.example:5000"):
         assert not settings.parse({}).endpoints(registry)[-1].is_tls_optional
+
+
+def test_a_pull_reports_a_missing_ca_file(
+    own: OwnRegistry, store: ImageStore, tmp_path: Path
+) -> None:
+    ca = str(tmp_path / "missing.pem")
+    message = failure(store, f"{own.address}/app:1", **{"*": {"ca": ca}})
+    assert f"cannot load the ca file {ca} of {own.address} on this node: No such file" in message

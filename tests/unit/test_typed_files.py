@@ -1,0 +1,101 @@
+"""Every configuration format reports a value of the wrong type with its file, line and field."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from cluster.apiserver.admission import selection
+from cluster.apiserver.audit import policy
+from cluster.apiserver.authn import configuration as authn
+from cluster.apiserver.authz import configuration as authz
+from cluster.cli import experiment_files, settings_files
+from cluster.cli.errors import CommandError
+from cluster.kubelet.devices import cdi_specs
+from cluster.kubelet.simulated import parsing
+from cluster.stress import profile
+
+SERVER = "apiVersion: apiserver.config.k8s.io/v1\nkind: "
+IMAGE_POLICY = f"{SERVER}AdmissionConfiguration\nplugins:\n- name: ImagePolicyWebhook\n"
+SCHEDULER = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n"
+CASES = {
+    "cgroupsPerQOS": (
+        settings_files.kubelet,
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+        'cgroupsPerQOS: "false"',
+    ),
+    "extenders[0].ignorable": (
+        settings_files.scheduler,
+        f'{SCHEDULER}extenders:\n- urlPrefix: http://127.0.0.1\n  ignorable: "false"',
+    ),
+    "omitManagedFields": (
+        policy.load,
+        'apiVersion: audit.k8s.io/v1\nkind: Policy\nomitManagedFields: "false"',
+    ),
+    "anonymous.enabled": (
+        lambda path: authn.parse(Path(path).read_bytes(), path, None, ""),
+        f'{SERVER}AuthenticationConfiguration\nanonymous:\n  enabled: "false"',
+    ),
+    "authorizers[0].webhook.cacheAuthorizedRequests": (
+        lambda path: authz.parse(Path(path).read_bytes(), path, None, {}),
+        f"{SERVER}AuthorizationConfiguration\nauthorizers:\n"
+        '- webhook:\n    cacheAuthorizedRequests: "false"',
+    ),
+    "plugins[0].configuration.imagePolicy.defaultAllow": (
+        lambda path: selection.read(path=path),
+        f'{IMAGE_POLICY}  configuration:\n    imagePolicy:\n      defaultAllow: "false"',
+    ),
+    "subnets": (lambda path: settings_files.cloud(path, "aws"), "region: a\nsubnets: subnet-1"),
+    "idleSeconds": (lambda path: settings_files.cloud(path, "ray"), "idleSeconds: 10m"),
+    "spec.faults[0].oneWay": (
+        lambda path: experiment_files.read(Path(path)),
+        "apiVersion: chaos.raykube.dev/v1alpha1\nkind: Experiment\nmetadata: {name: a}\nspec:\n"
+        "  duration: 10s\n  faults:\n  - action: Partition\n    target: {}\n"
+        '    oneWay: "false"',
+    ),
+    "spec.failedRequestsPercent": (
+        profile.read,
+        "apiVersion: chaos.raykube.dev/v1alpha1\nkind: StressProfile\nmetadata: {name: a}\nspec:\n"
+        "  failedRequestsPercent: none",
+    ),
+    "rule 2: exit.code": (
+        lambda path: parsing.rules(Path(path).read_text(), path),
+        "- start: 1s\n- exit: {code: one}",
+    ),
+}
+
+
+@pytest.mark.parametrize("field", CASES)
+def test_a_wrong_type_on_the_last_line_is_located(tmp_path, field):
+    read, text = CASES[field]
+    path = tmp_path / "config.yaml"
+    path.write_text(text)
+    place = f"{path}:{len(text.splitlines())}: {field}: "
+    with pytest.raises((ValueError, CommandError), match="^" + re.escape(place)):
+        read(str(path))
+
+
+def test_the_file_of_an_admission_plugin_is_checked(tmp_path):
+    (tmp_path / "admission.yaml").write_text(f"{IMAGE_POLICY}  path: images.yaml")
+    (tmp_path / "images.yaml").write_text('imagePolicy:\n  defaultAllow: "false"')
+    with pytest.raises(ValueError, match=r"images.yaml:2: imagePolicy.defaultAllow: expected true"):
+        selection.read(path=str(tmp_path / "admission.yaml"))
+
+
+def test_a_malformed_cdi_spec_does_not_affect_other_specs(tmp_path, caplog):
+    (tmp_path / "a.yaml").write_text("kind: a/b\ncontainerEdits: {env: A=b}")
+    (tmp_path / "b.json").write_text('{"kind": "c/d"}', encoding="utf-16")
+    assert cdi_specs.read([str(tmp_path)]) == [[{"kind": "c/d"}]]
+    assert "a.yaml:2: containerEdits.env: expected a list" in caplog.text
+
+
+def test_simulation_rules_keep_unquoted_label_values():
+    [rule] = parsing.rules("- match: {labels: {version: 1.0, axis: y}}")
+    assert rule.labels == (("version", "1.0"), ("axis", "y"))
+
+
+def test_a_duplicate_key_is_an_error_only_in_new_simulation_rules():
+    text = "- start: 1s\n  start: 2s"
+    assert parsing.rules(text)[0].values == {"start": "2s"}
+    with pytest.raises(ValueError, match=r"rules.yaml:2: duplicate key"):
+        parsing.rules(text, "rules.yaml")
