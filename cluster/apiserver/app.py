@@ -36,11 +36,12 @@ from cluster.apiserver.tracing.tracer import Tracer
 from cluster.http.messages import Headers, Request, Response, Stream
 from cluster.machinery import fencing, status
 from cluster.machinery.apiservices import ApiService
+from cluster.machinery.customresources.kind import CustomKind
 from cluster.storage import offload
 
 MAX_WARNING_CHARS, MAX_WARNINGS_CHARS = 256, 4096
 """Of one warning, once all of them together are longer than the second number."""
-Page = Callable[[Request], Response | None]
+Page = Callable[[Request], Response | Awaitable[Response | None] | None]
 Handler = Callable[[Call], Awaitable[Response | None]]
 
 HANDLERS: dict[tuple[str, str], Handler] = {
@@ -204,7 +205,7 @@ class App:
         if target is None:
             if request.path.startswith(DESCRIPTIONS):
                 await self._context.catalogue.settled()
-            return self._page(request)
+            return await self._page(request)
         for each in self._questions:
             if each.has(target):
                 allowed_s = deadlines.allowed_s(request)
@@ -250,10 +251,12 @@ class App:
         if request.audit is not None:
             await request.audit.settled()
 
-    def _page(self, request: Request) -> Response:
+    async def _page(self, request: Request) -> Response:
         deadlines.allowed_s(request)  # refuses what is no duration, as for all other requests
         for page in self._pages:
             response = page(request)
+            if isinstance(response, Awaitable):
+                response = await response
             if response is None:
                 continue
             if request.method not in ("GET", "HEAD"):
@@ -279,6 +282,8 @@ class App:
                 request.audit.watch_stream()
             _leave_with_stream(request, ticket)
             return await handler(call)
+        if isinstance(served.form, CustomKind) and served.form.is_expensive(request.body):
+            offload.mark_large()
         allowed_s = deadlines.allowed_s(request)
         answer = _accounted(request, handler, call) if request.body else handler(call)
         return await self._deadlines.within(allowed_s, answer)

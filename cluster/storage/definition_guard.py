@@ -33,10 +33,14 @@ class DefinitionGuard:
 
     def _cached(self) -> tuple[int, Object] | None:
         entry = self._cache.get(self._key)
-        return None if entry is None else (entry.revision, entry.decode())
+        return None if entry is None else (entry.revision, _metadata(entry.data))
 
     async def _stored(self) -> tuple[int, Object]:
         result = await self._store.range(self._key.encode())
         if not result.kvs:
             raise status.path_not_found()
-        return result.kvs[0].mod_revision, encoding.decode(result.kvs[0].value)
+        return result.kvs[0].mod_revision, _metadata(result.kvs[0].value)
+
+
+def _metadata(definition: bytes) -> Object:
+    return encoding.decode_outline(definition, metadata_only=True)

@@ -18,6 +18,7 @@ from cluster.machinery.errors import TooLarge
 Object = dict[str, Any]
 
 _METADATA = b'"metadata":{'
+_MANAGERS = '"managedFields":['
 _VERSION = b'"resourceVersion":"'
 _NOT_STORED = ("resourceVersion", "selfLink")
 
@@ -60,6 +61,33 @@ def decode(data: bytes) -> Object:
     """An object from its stored or its spliced form."""
     obj: Object = json_codec.loads(data)
     return obj
+
+
+def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
+    """Decode the parts of an object that selectors can refer to.
+
+    The first list named managedFields is emptied. `metadata_only` omits the fields after metadata.
+    """
+    text = data.decode()
+    if (at := text.find(_MANAGERS)) >= 0:
+        at += len(_MANAGERS) - 1
+        text = f"{text[:at]}[]{text[_end_of_value(text, at) :]}"
+    if metadata_only:
+        start = text.index(_METADATA.decode()) + len(_METADATA) - 1
+        text = text[: _end_of_value(text, start)] + "}"
+    return decode(text.encode())
+
+
+def _end_of_value(text: str, start: int) -> int:
+    """Find the end of a nested JSON value.
+
+    orjson reports the position of trailing text before it builds any Python object.
+    """
+    try:
+        orjson.loads(text[start:])
+    except orjson.JSONDecodeError as error:
+        return start + error.pos
+    return len(text)
 
 
 def copied(obj: Object) -> Object:

@@ -11,6 +11,8 @@ from cluster.storage.encoding import Object
 Fields = Mapping[str, str]
 FieldsOf = Callable[[Object], dict[str, str]]
 EventType = Literal["ADDED", "MODIFIED", "DELETED"]
+OUTLINE_BYTES = 64 * 1024
+"""The cache is fed on the event loop, so it decodes only the necessary parts of larger objects."""
 
 
 class Entry:
@@ -29,7 +31,11 @@ class Entry:
 
 def read(key: str, stored: bytes, revision: int, fields_of: FieldsOf) -> Entry:
     """An entry from what the store holds."""
-    obj = encoding.decode(stored)
+    if len(stored) <= OUTLINE_BYTES:
+        obj = encoding.decode(stored)
+    else:
+        has_selectable_fields = bool(fields_of({"metadata": {}}))
+        obj = encoding.decode_outline(stored, metadata_only=not has_selectable_fields)
     metadata = obj["metadata"]
     fields = fields_of(obj)
     fields["metadata.name"] = metadata.get("name", "")

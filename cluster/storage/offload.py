@@ -14,7 +14,7 @@ import asyncio
 import contextvars
 from collections.abc import Callable
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
 from actors.computation import Computation, ComputeThreads
@@ -120,6 +120,23 @@ async def evaluate(work: Callable[[], T]) -> T:
         except TimeSliceExceeded:
             pass
     return await in_thread(work)
+
+
+class Deferred(Generic[T]):
+    """A value that is computed on first use. Concurrent callers share the computation."""
+
+    def __init__(self, work: Callable[[], T], *, large: bool = True) -> None:
+        self._work, self._large = work, large
+        self._lock = asyncio.Lock()
+        self._results: list[T] = []
+
+    async def get(self) -> T:
+        """Return the value. If a caller is cancelled, the next caller starts the work again."""
+        if not self._results:
+            async with self._lock:
+                if not self._results:
+                    self._results.append(await compute_if(self._large, self._work))
+        return self._results[0]
 
 
 async def in_thread(work: Callable[[], T]) -> T:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 from weakref import WeakValueDictionary
@@ -19,8 +19,9 @@ from cluster.machinery import keys, quantity, quota, resources, status
 from cluster.machinery.meta import Object
 from cluster.machinery.quota import Beside, Limited, uncovered
 from cluster.machinery.resources import Resource
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 from cluster.storage.cache import ResourceCache
+from cluster.storage.entry import Entry
 from cluster.storage.feed import Progress
 from cluster.storage.quota_devices import QuotaDevices
 from raftstore.types import Compare, Op, Put, RangeResult, Store
@@ -76,7 +77,7 @@ class Quotas:
     async def _charged(self, write: _Write, cache: ResourceCache) -> AsyncIterator[Charge]:
         if self._limited and write.old is None:
             await self._refuse_uncovered(write)
-        if not self._concerns(write) or not write.counts():
+        if not self._concerns(write) or not await offload.compute(write.counts):
             yield NOTHING
             return
         namespace = write.namespace
@@ -107,10 +108,12 @@ class Quotas:
         for kv in found.kvs:
             if write.key == kv.key:
                 continue  # a quota that counts itself goes with its usage
-            changed = await self._count(write, encoding.decode(kv.value), found.revision, cache)
+            if offload.is_large(kv.value):
+                offload.mark_large()
+            changed = await self._count(write, kv.value, found.revision, cache)
             if changed is not None:
                 charge.compares.append(Compare(kv.key, "mod", "=", kv.mod_revision))
-                charge.ops.append(Put(kv.key, encoding.encode(changed)))
+                charge.ops.append(Put(kv.key, changed))
         return charge
 
     def _with_devices(self, write: _Write) -> _Write:
@@ -122,43 +125,70 @@ class Quotas:
             return write
         return replace(write, beside=self._devices.beside(write.namespace))
 
-    def _recounted(self, found: Object, names: Amounts, cache: ResourceCache) -> Amounts:
+    async def _recounted(self, found: Object, names: Amounts, cache: ResourceCache) -> Amounts:
         """The usage of these names, from all objects that the quota counts."""
+        namespace = found["metadata"]["namespace"]
         counted, beside = {cache.resource: cache}, None
         if self._devices is not None and any(map(quota.is_shared, names)):
             counted |= {each.resource: each for each in self._devices.counted}
-            beside = self._devices.beside(found["metadata"]["namespace"])
-        used = dict.fromkeys(names, 0)
-        for each in counted.values():
-            for name, amount in _usage_in(found, each, beside):
-                if name in used:
-                    used[name] += amount
-        return used
+            beside = self._devices.beside(namespace)
+        entries = {r: list(each.entries(keys.prefix(r, namespace))) for r, each in counted.items()}
+
+        def total() -> Amounts:
+            used = dict.fromkeys(names, 0)
+            for resource, objects in entries.items():
+                for name, amount in _usage_in(found, resource, objects, beside):
+                    if name in used:
+                        used[name] += amount
+            return used
+
+        size_bytes = sum(len(entry.data) for objects in entries.values() for entry in objects)
+        # `beside` reads the watch cache, which a worker thread must not do.
+        return await offload.compute_if(beside is None and size_bytes > offload.LARGE_BYTES, total)
 
     async def _count(
-        self, write: _Write, found: Object, revision: int, cache: ResourceCache
-    ) -> Object | None:
-        """The quota with its new usage; None if it does not count the write."""
-        hard = _parsed((found.get("spec") or {}).get("hard"))
-        if write.old is None and quota.counts(found, write.resource, write.obj):
-            _refuse_unspecified(write, found, hard)
-        delta = {n: a for n, a in write.delta(found).items() if n in hard and a}
-        state = found.setdefault("status", {})
-        used = _parsed(state.get("used"))
+        self, write: _Write, stored: bytes, revision: int, cache: ResourceCache
+    ) -> bytes | None:
+        """Return the stored form of the quota with its new usage; None if the usage stays."""
+        found, hard, used = await offload.compute(_decoded, stored)
+        if write.beside is None:
+            delta = await offload.compute(_limited_delta, write, found, hard)
+        else:
+            delta = _limited_delta(write, found, hard)
         if not any(amount > 0 for amount in delta.values()):
             delta = {name: amount for name, amount in delta.items() if name in used}
             if not delta:
                 return None
         if any(used.get(n, hard[n] + 1) + a > hard[n] for n, a in delta.items() if a > 0):
             await self._feed.reach(revision)
-            used |= self._recounted(found, delta, cache)
-        _refuse_exceeding(write, found, hard, used, delta)
-        used |= {name: max(used[name] + amount, 0) for name, amount in delta.items()}
-        state["hard"] = dict(found["spec"]["hard"])
-        written = state.setdefault("used", {})
-        for name in hard.keys() & used.keys():
-            written[name] = _text(used[name], found, name)
-        return found
+            used |= await self._recounted(found, delta, cache)
+        return await offload.compute(_with_usage, write, found, hard, used, delta)
+
+
+def _decoded(stored: bytes) -> tuple[Object, Amounts, Amounts]:
+    """Return a quota, its limits and its usage."""
+    found = encoding.decode(stored)
+    hard = _parsed((found.get("spec") or {}).get("hard"))
+    return found, hard, _parsed(found.setdefault("status", {}).get("used"))
+
+
+def _limited_delta(write: _Write, found: Object, hard: Amounts) -> Amounts:
+    if write.old is None and quota.counts(found, write.resource, write.obj):
+        _refuse_unspecified(write, found, hard)
+    return {n: a for n, a in write.delta(found).items() if n in hard and a}
+
+
+def _with_usage(
+    write: _Write, found: Object, hard: Amounts, used: Amounts, delta: Amounts
+) -> bytes:
+    _refuse_exceeding(write, found, hard, used, delta)
+    used |= {name: max(used[name] + amount, 0) for name, amount in delta.items()}
+    state = found["status"]
+    state["hard"] = dict(found["spec"]["hard"])
+    written = state.setdefault("used", {})
+    for name in hard.keys() & used.keys():
+        written[name] = _text(used[name], found, name)
+    return encoding.encode(found)
 
 
 @dataclass(frozen=True)
@@ -218,11 +248,10 @@ def _parsed(amounts: dict[str, Any] | None) -> Amounts:
 
 
 def _usage_in(
-    found: Object, cache: ResourceCache, beside: Beside | None
+    found: Object, resource: Resource, entries: Iterable[Entry], beside: Beside | None
 ) -> Iterator[tuple[str, int]]:
     """What each object counts for that is in the cache and counted by the quota."""
-    resource = cache.resource
-    for entry in cache.entries(keys.prefix(resource, found["metadata"]["namespace"])):
+    for entry in entries:
         obj = entry.decode()
         if quota.counts(found, resource, obj):
             yield from quota.of(resource, obj, beside).items()

@@ -2,31 +2,90 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from cluster.machinery.selectors import FieldRequirement, FieldSelector, LabelSelector
+from cluster.machinery.selectors import FieldSelector, LabelSelector, Requirement
 from cluster.storage.entry import Change, Entry, EventType
+
+
+class _Constraint:
+    """All requirements on the value of one label or field, merged."""
+
+    __slots__ = ("_allowed", "_bounds", "_excluded")
+
+    def __init__(self) -> None:
+        self._allowed: set[str] | None = None
+        self._excluded: set[str] | None = None
+        self._bounds: tuple[Requirement, ...] = ()
+
+    def add(self, requirement: Requirement) -> None:
+        operator, values = requirement.operator, requirement.values
+        if operator in ("in", "!"):  # "!" has no values, so it allows none.
+            self._allowed = set(values) if self._allowed is None else self._allowed & set(values)
+        elif operator == "notin":
+            self._excluded = self._excluded or set()
+            self._excluded.update(values)
+        elif operator in ("gt", "lt"):
+            same = [b for b in self._bounds if b.operator == operator]
+            strictest = max if operator == "gt" else min
+            bound = strictest([requirement, *same], key=lambda each: int(each.values[0]))
+            self._bounds = (bound, *(b for b in self._bounds if b.operator != operator))
+
+    def accepts(self, value: str) -> bool:
+        if self._allowed is not None and value not in self._allowed:
+            return False
+        if self._excluded and value in self._excluded:
+            return False
+        return not self._bounds or all(each.matches({each.key: value}) for each in self._bounds)
+
+
+def _merged(requirements: Iterable[Requirement]) -> dict[str, _Constraint]:
+    constraints: defaultdict[str, _Constraint] = defaultdict(_Constraint)
+    for requirement in requirements:
+        constraints[requirement.key].add(requirement)
+    return constraints
 
 
 @dataclass(frozen=True)
 class Selection:
-    """`prefix` bounds the keys; a selector that is None matches everything."""
+    """`prefix` bounds the keys; a selector that is None matches everything.
+
+    Requirements are merged by key, so the cost of a match is bounded by the size of the object.
+    """
 
     prefix: str
     labels: LabelSelector | None = None
     fields: FieldSelector | None = None
     selective: bool = field(init=False)
+    _required: frozenset[str] = field(init=False, compare=False, repr=False)
+    _by_label: dict[str, _Constraint] = field(init=False, compare=False, repr=False)
+    _by_field: dict[str, _Constraint] = field(init=False, compare=False, repr=False)
 
     def __post_init__(self) -> None:
+        labels = () if self.labels is None else self.labels.requirements
+        fields = () if self.fields is None else self.fields.requirements
+        required = frozenset(r.key for r in labels if r.operator not in ("notin", "!"))
+        on_fields = (Requirement(r.path, "in" if r.equal else "notin", (r.value,)) for r in fields)
         object.__setattr__(self, "selective", self.labels is not None or self.fields is not None)
+        object.__setattr__(self, "_required", required)
+        object.__setattr__(self, "_by_label", _merged(labels))
+        object.__setattr__(self, "_by_field", _merged(on_fields))
 
     def matches(self, entry: Entry) -> bool:
-        if self.labels is not None and not self.labels.matches(entry.labels):
-            return False
-        if self.fields is None:
+        for path, constraint in self._by_field.items():
+            if not constraint.accepts(entry.fields.get(path, "")):
+                return False
+        if self.labels is None:
             return True
-        return all(_holds(r, entry) for r in self.fields.requirements)
+        keys = entry.labels.keys()
+        if self.labels.nothing or not keys >= self._required:
+            return False
+        for key in keys & self._by_label.keys():
+            if not self._by_label[key].accepts(entry.labels[key]):
+                return False
+        return True
 
     def chosen(self, changes: Iterable[Change]) -> list[tuple[EventType, Change]]:
         """Those that concern the selection, and how."""
@@ -42,7 +101,3 @@ class Selection:
         if after:
             return "MODIFIED" if before else "ADDED"
         return "DELETED" if before else None
-
-
-def _holds(requirement: FieldRequirement, entry: Entry) -> bool:
-    return (entry.fields.get(requirement.path, "") == requirement.value) == requirement.equal

@@ -16,7 +16,7 @@ import http.client
 import ssl
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -33,6 +33,11 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 PODS, MAPS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/configmaps"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 THINGS = "/apis/example.com/v1/namespaces/default/things"
+QUOTAS = "/api/v1/namespaces/default/resourcequotas"
+POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
+OPENAPI_PROTOBUF = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
+
+Count = Callable[[int], range]
 
 
 class Case(NamedTuple):
@@ -41,26 +46,25 @@ class Case(NamedTuple):
     path: str
     body: bytes = b""
     media_type: str = JSON
+    repeat: int = 1
+    until_found: bool = False
 
 
 def named(kind: str, name: str, api_version: str = "v1", **fields: Any) -> dict[str, Any]:
     return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, **fields}
 
 
-def definition(properties: int) -> dict[str, Any]:
-    rule = {"type": "integer", "x-kubernetes-validations": [{"rule": "self >= 0"}]}
-    fields = {f"f{n}": rule for n in range(properties)}
-    fields["free"] = {"x-kubernetes-preserve-unknown-fields": True}
-    fields["numbers"] = {"type": "array", "maxItems": 500_000, "items": rule}
+def definition(kind: str, fields: dict[str, Any]) -> bytes:
+    plural = f"{kind.lower()}s"
     schema = {"openAPIV3Schema": {"type": "object", "properties": fields}}
     spec = {
         "group": "example.com",
         "scope": "Namespaced",
-        "names": {"plural": "things", "kind": "Thing"},
+        "names": {"plural": plural, "kind": kind},
         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
     }
-    return named("CustomResourceDefinition", "things.example.com", "apiextensions.k8s.io/v1",
-                 spec=spec)  # fmt: skip
+    name = f"{plural}.example.com"
+    return dumps(named("CustomResourceDefinition", name, "apiextensions.k8s.io/v1", spec=spec))
 
 
 def cases(scale: float) -> Iterator[Case]:
@@ -69,6 +73,11 @@ def cases(scale: float) -> Iterator[Case]:
     def count(full: int) -> range:
         return range(int(full * scale))
 
+    for group in (object_cases, selector_cases, quota_cases, definition_cases, policy_cases):
+        yield from group(count)
+
+
+def object_cases(count: Count) -> Iterator[Case]:
     empty = named("Pod", "empty", spec={"containers": [{} for _ in count(100_000)]})
     containers = [{"name": f"c{n}", "image": "i"} for n in count(10_000)]
     valid = named("Pod", "valid", spec={"containers": containers})
@@ -91,15 +100,75 @@ def cases(scale: float) -> Iterator[Case]:
     for name, accepted in (("YAML", YAML), ("protobuf", PROTOBUF), ("Table", TABLE)):
         yield Case(f"{name}: read many keys", "GET", f"{MAPS}/keys", b"", accepted)
     yield Case("protobuf: watch", "GET", f"{PODS}?watch=1&timeoutSeconds=1", b"", PROTOBUF)
-    selector = ",".join(f"!k{n}" for n in count(100_000))
-    yield Case("long label selector", "GET", f"{PODS}?labelSelector={selector}")
-    yield Case("CRD with many rules", "POST", CRDS, dumps(definition(len(count(5000)))))
+
+
+def selector_cases(count: Count) -> Iterator[Case]:
+    small = dumps({"metadata": {"generateName": "small-"}})
+    yield Case("selector: create small objects", "POST", MAPS, small, repeat=len(count(200)))
+    labels = "labelSelector=" + ",".join(f"!k{n}" for n in count(100_000))
+    fields = "fieldSelector=" + ",".join(f"metadata.name!={n}" for n in count(40_000))
+    for name, query in (("labels", labels), ("fields", fields)):
+        yield Case(f"selector: list by {name}", "GET", f"{MAPS}?{query}", b"", TABLE)
+        watch = f"{MAPS}?watch=1&timeoutSeconds=1&resourceVersion=1&{query}"
+        yield Case(f"selector: watch by {name}", "GET", watch)
+
+
+def quota_cases(count: Count) -> Iterator[Case]:
+    small = dumps({"metadata": {"generateName": "counted-"}})
+    hard = {"configmaps": "1"} | {f"count/r{n}.example.com": str(n) for n in count(40_000)}
+    yield Case("quota: many limits", "POST", QUOTAS, dumps(quota("many", hard)))
+    yield Case("quota: recount large objects", "POST", MAPS, small)
+    yield Case("quota: delete", "DELETE", f"{QUOTAS}/many")
+    yield Case("quota: limit pods", "POST", QUOTAS, dumps(quota("pods", {"requests.cpu": "1M"})))
+    containers = [
+        {"name": f"c{n}", "image": "i", "resources": {"requests": {"cpu": f"{n + 1}m"}}}
+        for n in count(10_000)
+    ]
+    pod = named("Pod", "counted", spec={"containers": containers})
+    yield Case("quota: charge many containers", "POST", PODS, dumps(pod))
+    yield Case("quota: release many containers", "DELETE", f"{PODS}/counted")
+
+
+def quota(name: str, hard: dict[str, str]) -> dict[str, Any]:
+    return named("ResourceQuota", name, spec={"hard": hard})
+
+
+def definition_cases(count: Count) -> Iterator[Case]:
+    rule = {"type": "integer", "x-kubernetes-validations": [{"rule": "self >= 0"}]}
+    texts = {"type": "array", "items": {"type": "string"}, "default": ["x"] * 1000}
+    fields: dict[str, Any] = {f"f{n}": rule for n in count(5000)}
+    fields["free"] = {"x-kubernetes-preserve-unknown-fields": True}
+    fields["numbers"] = {"type": "array", "maxItems": 500_000, "items": rule}
+    fields["defaults"] = {"type": "array", "items": {"type": "object", "properties": {"a": texts}}}
+    yield Case("CRD with many rules", "POST", CRDS, definition("Thing", fields))
+    yield Case("CRD: wait until it is served", "GET", THINGS, until_found=True)
     for field, value in (
         ("numbers", [0] * len(count(200_000))),
         ("free", [[]] * len(count(900_000))),
+        ("defaults", [{}] * len(count(1200))),
     ):
         thing = named("Thing", field, "example.com/v1", **{field: value})
-        yield Case(f"custom resource: {field}", "POST", THINGS, dumps(thing))
+        yield Case(f"CRD: custom resource with {field}", "POST", THINGS, dumps(thing))
+    wide = {f"f{n}": {"type": "string"} for n in count(50_000)}
+    for n in range(4):
+        yield Case(f"CRD with many fields, {n + 1} of 4", "POST", CRDS, definition(f"W{n}", wide))
+    yield Case("CRD: small, after large ones", "POST", CRDS, definition("Small", {}))
+    yield Case("CRD: wait for all", "GET", "/apis/example.com/v1/smalls", until_found=True)
+    yield Case("OpenAPI: v3 index", "GET", "/openapi/v3")
+    yield Case("OpenAPI: v3 group", "GET", "/openapi/v3/apis/example.com/v1")
+    yield Case("OpenAPI: v2 JSON", "GET", "/openapi/v2")
+    yield Case("OpenAPI: v2 protobuf", "GET", "/openapi/v2", b"", OPENAPI_PROTOBUF)
+
+
+def policy_cases(count: Count) -> Iterator[Case]:
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["secrets"]}
+    spec = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": f"object.metadata.name != 'n{n}'"} for n in count(10_000)],
+    }
+    policy = named("ValidatingAdmissionPolicy", "p", "admissionregistration.k8s.io/v1", spec=spec)
+    yield Case("policy: many expressions", "POST", POLICIES, dumps(policy))
+    yield Case("policy: next write", "POST", MAPS, dumps(named("ConfigMap", "after-policy")))
 
 
 def connect(servers: ServerProcesses, name: str) -> http.client.HTTPSConnection:
@@ -112,9 +181,15 @@ def connect(servers: ServerProcesses, name: str) -> http.client.HTTPSConnection:
 def send(connection: http.client.HTTPSConnection, case: Case) -> tuple[int, int]:
     """Return the status code and the size of the response."""
     header = "Content-Type" if case.body else "Accept"
-    connection.request(case.method, case.path, case.body or None, {header: case.media_type})
-    response = connection.getresponse()
-    return response.status, len(response.read())
+    for _ in range(1000 if case.until_found else max(case.repeat, 1)):
+        connection.request(case.method, case.path, case.body or None, {header: case.media_type})
+        response = connection.getresponse()
+        size = len(response.read())
+        if case.until_found:
+            if response.status != 404:
+                break
+            time.sleep(0.1)
+    return response.status, size
 
 
 def measure(servers: ServerProcesses, case: Case) -> None:

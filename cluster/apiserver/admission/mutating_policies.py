@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from cluster.apiserver.admission import evaluation, matching, policies, reinvocation
@@ -72,11 +73,9 @@ class Policy(AnyPolicy):
 def policy(obj: Object) -> Policy:
     spec = obj.get("spec") or {}
     variables, known = policies.variables_of(spec, STRUCTS)
-    match = spec.get("matchConstraints") or {}
     return Policy(
         obj["metadata"]["name"],
         spec,
-        matching.matcher(match, "resourceRules", "excludeResourceRules"),
         evaluation.conditions(spec, IN_POLICIES),
         variables,
         [_mutation(each, known) for each in spec.get("mutations") or ()],
@@ -95,7 +94,7 @@ class MutatingPolicies:
     """An admission plugin."""
 
     def __init__(self, parts: Parts, served: Served) -> None:
-        self._policies = Registered(parts.policies, policy)
+        self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policy))
         self._bindings = Registered(parts.bindings, policies.binding)
         self._authorizer, self._versions = parts.authorizer, parts.versions
         self._parameters, self._served = parts.parameters, served
@@ -112,15 +111,17 @@ class MutatingPolicies:
                 if binding.policy != each.name or invoked.skips(review, who):
                     continue
                 changed = await self._invoke(each, binding, review)
-                needed = each.raw.get("reinvocationPolicy") == "IfNeeded"
-                invoked.note(review, who, changed=changed, if_needed=needed)
+                invoked.note(review, who, changed=changed, if_needed=each.reinvokes)
         invoked.end(review)
 
-    async def _invoke(self, policy: Policy, binding: Binding, review: Review) -> bool:
+    async def _invoke(
+        self, lazy: policies.LazyPolicy[Policy], binding: Binding, review: Review
+    ) -> bool:
         """Whether the object has been changed. 403 for a failure that may not be ignored."""
-        form = await policy.matcher.match(review, self._versions)
+        form = await lazy.matcher.match(review, self._versions)
         if form is None or await binding.matcher.match(review, self._versions) is None:
             return False
+        policy = await lazy.compiled.get()
         shown = await self._versions.shown(review, form)
         try:
             kind = policy.raw.get("paramKind")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, Generic, TypeVar
 
 from cluster.apiserver.admission import evaluation, matching
 from cluster.apiserver.admission.chain import Review
@@ -23,9 +24,13 @@ from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from cluster.storage.cache import ResourceCache
+from cluster.storage.offload import Deferred
 
 EVERYTHING = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
 TEXT, TEXT_OR_NULL = (types.STRING,), (types.STRING, types.NULL)
+INLINE_BYTES = 4096
+"""Larger policies are compiled in a worker thread."""
+P = TypeVar("P", bound="AnyPolicy")
 
 
 class Misconfigured(Exception):
@@ -57,7 +62,6 @@ class AnyPolicy:
 
     name: str
     raw: Mapping[str, Any]
-    matcher: Matcher
     conditions: Conditions
     variables: Sequence[tuple[str, Expression]]
 
@@ -84,6 +88,19 @@ class Binding:
     actions: Sequence[str]
 
 
+class LazyPolicy(Generic[P]):
+    """A policy that is compiled for the first write that matches it. Other writes do not wait."""
+
+    def __init__(self, compile_: Callable[[Object], P], obj: Object) -> None:
+        spec = obj.get("spec") or {}
+        constraints = spec.get("matchConstraints") or {}
+        self.name: str = obj["metadata"]["name"]
+        self.matcher = matching.matcher(constraints, "resourceRules", "excludeResourceRules")
+        self.reinvokes: bool = spec.get("reinvocationPolicy") == "IfNeeded"
+        large = len(json_codec.encode(spec)) > INLINE_BYTES
+        self.compiled = Deferred(partial(compile_, obj), large=large)
+
+
 def policy(obj: Object) -> Policy:
     """Expressions that do not compile are kept with what is wrong, and fail when asked."""
     spec = obj.get("spec") or {}
@@ -91,9 +108,6 @@ def policy(obj: Object) -> Policy:
     return Policy(
         obj["metadata"]["name"],
         spec,
-        matching.matcher(
-            spec.get("matchConstraints") or {}, "resourceRules", "excludeResourceRules"
-        ),
         evaluation.conditions(spec, IN_POLICIES),
         variables,
         [_validation(each, known) for each in spec.get("validations") or ()],

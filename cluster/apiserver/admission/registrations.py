@@ -11,13 +11,15 @@ from cluster.machinery import status
 from cluster.machinery.cel.admission import IN_POLICIES
 from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
+from cluster.storage import offload
 
 
 async def check(review: Review) -> None:
     """An admission plugin: expressions of what is registered must compile. 422 otherwise."""
     if review.resource.group != matching.GROUP or review.new is None or review.subresource:
         return
-    causes = list(_wrong(review.resource.plural, review.new, review.old or {}))
+    wrong = _wrong(review.resource.plural, review.new, review.old or {})
+    causes = await offload.compute(list[status.Cause], wrong)
     if causes:
         raise status.invalid(review.resource.group_kind, review.name, causes)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from cluster.apiserver.admission import matching, policies
@@ -50,7 +51,7 @@ class ValidatingPolicies:
     """An admission plugin."""
 
     def __init__(self, parts: Parts) -> None:
-        self._policies = Registered(parts.policies, policies.policy)
+        self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policies.policy))
         self._bindings = Registered(parts.bindings, policies.binding)
         self._authorizer, self._parameters = parts.authorizer, parts.parameters
         self._versions = parts.versions
@@ -68,14 +69,15 @@ class ValidatingPolicies:
         _report(review, failures)
 
     async def _apply(
-        self, policy: Policy, bound: Sequence[Binding], review: Review
+        self, lazy: policies.LazyPolicy[Policy], bound: Sequence[Binding], review: Review
     ) -> list[Failure]:
-        form = await policy.matcher.match(review, self._versions)
+        form = await lazy.matcher.match(review, self._versions)
         failures: list[Failure] = []
         for binding in bound if form is not None else ():
             assert form is not None
             if await binding.matcher.match(review, self._versions) is None:
                 continue
+            policy = await lazy.compiled.get()
             try:
                 kind = policy.raw.get("paramKind")
                 for params in await self._parameters.find(kind, binding.params, review):

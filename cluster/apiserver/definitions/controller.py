@@ -69,8 +69,7 @@ class DefinitionController:
                 self._changed.set()
 
     async def _decide(self) -> None:
-        cache = self._parts.cache
-        found = [entry.decode() for entry in cache.entries(keys.prefix(cache.resource))]
+        found = self._parts.definitions.all
         for crd in found:
             if definition.is_terminating(crd):
                 self._end(crd)
@@ -81,9 +80,7 @@ class DefinitionController:
                     await self._write(crd)
 
     def _others(self, crd: Object) -> list[Object]:
-        cache = self._parts.cache
-        entries = cache.entries(keys.prefix(cache.resource))
-        return [o for o in (e.decode() for e in entries) if meta.name(o) != meta.name(crd)]
+        return [o for o in self._parts.definitions.all if meta.name(o) != meta.name(crd)]
 
     def _status(self, crd: Object) -> Object:
         return names.decide(crd, self._others(crd), self._seams.clock.wall())
@@ -128,7 +125,7 @@ class DefinitionController:
 
     async def _empty(self, crd: Object) -> bool:
         """One pass of deleting; whether nothing was left to delete."""
-        storage = build(crd, self._parts).storage
+        storage = (await offload.in_thread(partial(build, crd, self._parts))).storage
         prefix = keys.prefix(storage.resource)
         start, end = prefix.encode(), keys.prefix_end(prefix)
         empty = True

@@ -68,7 +68,7 @@ class VersionForm(StoredForm):
         self._kinds, self._converter = kinds, converter
 
     def load_now(self, stored: bytes) -> bytes | None:
-        if len(stored) > INLINE_BYTES:
+        if self._is_expensive(stored):
             return None  # The feed calls `load` instead, which uses a worker thread.
         obj = self._read(stored)
         if obj["apiVersion"] != self._own:
@@ -78,7 +78,7 @@ class VersionForm(StoredForm):
         return encoding.encode(obj)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
-        large = sum(map(len, stored)) > INLINE_BYTES
+        large = sum(map(len, stored)) > INLINE_BYTES or any(map(self._is_expensive, stored))
         objects = await offload.compute_if(large, lambda: [self._read(each) for each in stored])
         foreign = [at for at, obj in enumerate(objects) if obj["apiVersion"] != self._own]
         if foreign:
@@ -94,6 +94,10 @@ class VersionForm(StoredForm):
         (obj,) = await self._converter.convert([decoded], self._storage)
         await offload.compute(self._kinds[self._storage].read, obj)
         return encoding.encode(obj)
+
+    def _is_expensive(self, stored: bytes) -> bool:
+        kinds = self._kinds.values()
+        return len(stored) > INLINE_BYTES or any(kind.is_expensive(stored) for kind in kinds)
 
     def _read(self, stored: bytes) -> Object:
         """With the defaults of the version that it was stored in."""

@@ -5,8 +5,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 
 from actors.seams import Seams
+from cluster.apiserver.admission.registered import Registered
 from cluster.apiserver.context import ServedResource
 from cluster.apiserver.definitions.forms import Converter, VersionForm
 from cluster.apiserver.webhooks import WebhookClient
@@ -39,6 +41,11 @@ class Parts:
     env: Environment
     webhooks: WebhookClient
     cache: ResourceCache
+
+    @cached_property
+    def definitions(self) -> Registered[Object]:
+        """Each revision is decoded once and shared, so callers must not modify the objects."""
+        return Registered(self.cache, lambda crd: crd)
 
 
 @dataclass(frozen=True)

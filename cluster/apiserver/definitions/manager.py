@@ -16,7 +16,7 @@ from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.definitions.installed import Installed, Parts, build, fingerprint
 from cluster.client.timeouts import timeout
-from cluster.machinery import keys, status
+from cluster.machinery import status
 from cluster.machinery.customresources import definition
 from cluster.storage import offload
 from cluster.storage.encoding import Object
@@ -115,8 +115,7 @@ class Definitions:
             self._unusable[name] = fingerprint(crd)
 
     def _wanted(self) -> dict[str, Object]:
-        cache = self._parts.cache
-        found = (entry.decode() for entry in cache.entries(keys.prefix(cache.resource)))
+        found = self._parts.definitions.all
         return {crd["metadata"]["name"]: crd for crd in found if definition.is_established(crd)}
 
     async def _install(self, name: str, crd: Object) -> None:

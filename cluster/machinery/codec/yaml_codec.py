@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import math
 from typing import Any
 
@@ -177,6 +178,34 @@ def _key(key: Any) -> str:
 
 
 def encode(obj: Any, *, sort_keys: bool = True) -> bytes:
-    """One YAML document."""
-    text: str = yaml.dump(obj, Dumper=Dumper, sort_keys=sort_keys, default_flow_style=False)
-    return text.encode()
+    """Encode one YAML document.
+
+    `yaml.dump` would build a tree of nodes, and serialize and free it without releasing the GIL.
+    """
+    text = io.StringIO()
+    dumper = Dumper(text)
+    dumper.open()
+    dumper.emit(yaml.DocumentStartEvent())
+    _emit(dumper, obj, sort_keys)
+    dumper.emit(yaml.DocumentEndEvent())
+    dumper.close()
+    return text.getvalue().encode()
+
+
+def _emit(dumper: Dumper, value: Any, sort_keys: bool) -> None:
+    if isinstance(value, dict):
+        dumper.emit(yaml.MappingStartEvent(None, None, True, flow_style=False))
+        for key in sorted(value, key=str) if sort_keys else value:
+            _emit(dumper, key, sort_keys)
+            _emit(dumper, value[key], sort_keys)
+        dumper.emit(yaml.MappingEndEvent())
+    elif isinstance(value, list | tuple):
+        dumper.emit(yaml.SequenceStartEvent(None, None, True, flow_style=False))
+        for item in value:
+            _emit(dumper, item, sort_keys)
+        dumper.emit(yaml.SequenceEndEvent())
+    else:
+        node = dumper.represent_data(value)
+        plain = node.tag == dumper.resolve(yaml.ScalarNode, node.value, (True, False))
+        implicit = plain, node.tag == dumper.DEFAULT_SCALAR_TAG
+        dumper.emit(yaml.ScalarEvent(None, node.tag, implicit, node.value, style=node.style))

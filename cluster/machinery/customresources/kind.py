@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from cluster.machinery import nulls, omitempty, schema, strict
+from cluster.machinery.errors import TooLarge
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import Structural, defaulting, pruning
+from cluster.machinery.structural.schema import default_sites
+
+CHEAP_GROWTH = 200_000
+"""An object that grows by less is defaulted and validated within tens of milliseconds."""
 
 
 class CustomKind:
@@ -15,6 +22,12 @@ class CustomKind:
 
     def __init__(self, structural: Structural) -> None:
         self.structural = structural
+
+    def is_expensive(self, text: bytes) -> bool:
+        """Return whether defaulting the object in this JSON or YAML text may take long."""
+        is_json = text.startswith(b'{"')
+        sites = default_sites(text) if is_json else len(text)
+        return sites * self.structural.growth > CHEAP_GROWTH
 
     def check_types(self, obj: Object) -> list[str]:
         """Only the metadata has Go types; the rest is validated by the schema."""
@@ -47,4 +60,5 @@ class CustomKind:
     def read(self, obj: Object) -> None:
         """What also happens to what comes from the store: an older schema may have let it in."""
         pruning.prune(obj, self.structural)
-        self.default(obj)
+        with contextlib.suppress(TooLarge):  # The object must stay readable and deletable.
+            self.default(obj)

@@ -5,34 +5,56 @@ from __future__ import annotations
 import copy
 from typing import Any
 
+from cluster.machinery import limits
+from cluster.machinery.errors import TooLarge
 from cluster.machinery.structural.schema import Structural
 
 
 def apply(value: Any, node: Structural) -> None:
-    """In place: fill in defaults, also in what defaults have filled in."""
-    if not node.has_defaults:
-        return
-    if isinstance(value, dict):
-        _object(value, node)
-    elif isinstance(value, list) and node.items is not None:
-        for item in value:
-            apply(item, node.items)
+    """Fill in defaults in place, also inside other defaults.
+
+    Raises TooLarge as soon as the defaults alone exceed the limits of a stored object.
+    """
+    if node.has_defaults:
+        _Defaulter().apply(value, node)
 
 
-def _object(value: dict[str, Any], node: Structural) -> None:
-    for name, child in node.properties.items():
-        if child.has_default and (name not in value or _null(value[name], child)):
-            value[name] = copy.deepcopy(child.raw["default"])
-        if name in value:
-            apply(value[name], child)
-    if node.additional is None:
-        return
-    for name, item in value.items():
-        if name in node.properties:
-            continue
-        if _null(item, node.additional) and node.additional.has_default:
-            value[name] = copy.deepcopy(node.additional.raw["default"])
-        apply(value[name], node.additional)
+class _Defaulter:
+    def __init__(self) -> None:
+        self._added_bytes = 0
+
+    def apply(self, value: Any, node: Structural) -> None:
+        if not node.has_defaults:
+            return
+        if isinstance(value, dict):
+            self._object(value, node)
+        elif isinstance(value, list) and node.items is not None:
+            for item in value:
+                self.apply(item, node.items)
+
+    def _object(self, value: dict[str, Any], node: Structural) -> None:
+        for name, child in node.properties.items():
+            if child.default_bytes and (name not in value or _null(value[name], child)):
+                value[name] = self._default(name, child)
+            if name in value:
+                self.apply(value[name], child)
+        if node.additional is None:
+            return
+        for name, item in value.items():
+            if name in node.properties:
+                continue
+            if _null(item, node.additional) and node.additional.has_default:
+                value[name] = self._default(name, node.additional)
+            self.apply(value[name], node.additional)
+
+    def _default(self, name: str, node: Structural) -> Any:
+        self._added_bytes += len(name) + node.default_bytes
+        if self._added_bytes > limits.MAX_OBJECT_BYTES:
+            raise TooLarge(
+                f"the schema's defaults add more than {limits.MAX_OBJECT_BYTES} bytes or "
+                f"{limits.MAX_VALUES} values to the object; split it or use smaller defaults"
+            )
+        return copy.deepcopy(node.raw["default"])
 
 
 def _null(value: Any, node: Structural) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.machinery import limits
+from cluster.machinery.codec import json_codec
 
 Raw = Mapping[str, Any]
 
@@ -41,6 +42,11 @@ class Structural:
     rules: tuple[Raw, ...] = ()
     has_rules: bool = False
     has_defaults: bool = False
+    default_bytes: int = 0
+    """The share of `limits.MAX_OBJECT_BYTES` that one copy of the default uses."""
+    growth: int = 0
+    """An upper bound on the cost of defaulting one map or null at or below this node: bytes
+    added plus properties visited."""
 
     @property
     def has_default(self) -> bool:
@@ -82,7 +88,28 @@ def parse(raw: Raw, root: bool = True) -> Structural:
     below = node.children()
     node.has_rules = bool(node.rules) or any(child.has_rules for child in below)
     node.has_defaults = node.has_default or any(child.has_defaults for child in below)
+    if node.has_default:
+        value_bytes = limits.MAX_OBJECT_BYTES // limits.MAX_VALUES
+        default = raw["default"]
+        node.default_bytes = max(
+            len(json_codec.encode(default)), value_bytes * sum(limits.levels(default))
+        )
+    names = sum(len(name) if child.has_default else 1 for name, child in node.properties.items())
+    own = names + sum(map(_filled_bytes, below))
+    node.growth = min(max([own, *(child.growth for child in below)]), limits.MAX_OBJECT_BYTES)
     return node
+
+
+def default_sites(text: bytes) -> int:
+    """Return an upper bound on the maps and nulls in JSON text, which may receive defaults."""
+    return text.count(b"{") + text.count(b"null")
+
+
+def _filled_bytes(node: Structural) -> int:
+    """Return an upper bound on the size of a default after its own fields are defaulted."""
+    if not node.has_default:
+        return 0
+    return node.default_bytes + node.growth * default_sites(json_codec.encode(node.raw["default"]))
 
 
 def join(path: str, name: str) -> str:

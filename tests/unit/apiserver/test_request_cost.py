@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import http.client
 import json
+import random
+import ssl
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import yaml
 from api_fixture import RunningApi
-from patience import seconds
+from patience import eventually, seconds
 
 from actors.simulation.loop import VirtualLoop
 from cluster.apiserver import bodies
-from cluster.machinery import limits
+from cluster.machinery import limits, selectors
 from cluster.machinery.codec import json_codec, yaml_codec
+from cluster.machinery.codec.yaml_scalars import Dumper
 from cluster.machinery.errors import BadRequest, TooLarge
-from cluster.storage import encoding, offload
+from cluster.storage import encoding, entry, offload
+from cluster.storage.selection import Selection
 
 PODS, MAPS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/configmaps"
 
@@ -64,6 +70,133 @@ def test_the_deadline_interrupts_a_computation_and_frees_the_users_thread(
         patch.setattr(bodies, "decode", endless)
         assert api.json("POST", f"{MAPS}?timeout=100ms", large_map("late"))[0] == 504
     assert api.json("POST", MAPS, large_map("late"))[0] == 201
+
+
+def test_concurrent_large_patches_of_two_users_are_all_applied(api: RunningApi) -> None:
+    obj = large_map("shared")
+    obj["data"]["padding"] = "x" * offload.HUGE_BYTES
+    assert api.json("POST", MAPS, obj)[0] == 201
+    users = [api.admin, api.authority.issue("second", ["system:masters"])]
+
+    def patch(n: int) -> int:
+        body = json.dumps({"data": {f"added-{n}": "x"}}).encode()
+        headers = {"Content-Type": "application/merge-patch+json"}
+        return api.raw("PATCH", f"{MAPS}/shared", body, headers, users[n % 2])[0]
+
+    with ThreadPoolExecutor(6) as pool:
+        assert list(pool.map(patch, range(6))) == [200] * 6
+    assert api.json("GET", f"{MAPS}/shared")[1]["data"].keys() >= {f"added-{n}" for n in range(6)}
+
+
+def test_a_user_can_write_again_after_disconnecting_during_a_huge_write(
+    api: RunningApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entered, closed, decode = threading.Event(), threading.Event(), bodies.decode
+
+    def blocking_decode(*args: Any) -> Any:
+        entered.set()
+        assert closed.wait(seconds())
+        return decode(*args)
+
+    def huge(name: str) -> dict[str, Any]:
+        return {"metadata": {"name": name}, "data": {"a": "x" * offload.HUGE_BYTES}}
+
+    monkeypatch.setattr(bodies, "decode", blocking_decode)
+    tls = ssl.create_default_context(cafile=api.authority.ca)
+    tls.load_cert_chain(api.admin["cert"], api.admin["key"])
+    connection = http.client.HTTPSConnection("127.0.0.1", api.port, context=tls)
+    connection.request("POST", MAPS, json.dumps(huge("left")), {"Content-Type": "application/json"})
+    assert entered.wait(seconds())
+    connection.close()
+    assert api.json("GET", f"{MAPS}/left")[0] == 404
+    closed.set()
+    assert api.json("POST", MAPS, huge("returned"))[0] == 201
+
+
+def test_managed_fields_are_dropped_before_an_object_is_refused_as_too_large(
+    api: RunningApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "MAX_VALUES", 20_000)
+    code, created = api.json("POST", MAPS, large_map("fits"))
+    assert (code, "managedFields" in created["metadata"]) == (201, False)
+    patch = {"data": {f"more-{n}": "" for n in range(5000)}}
+    code, status = api.json(
+        "PATCH", f"{MAPS}/fits", patch, Content_Type="application/merge-patch+json"
+    )
+    assert (code, status["reason"]) == (413, "RequestEntityTooLarge")
+    assert api.json("GET", f"{MAPS}/fits")[1] == created
+
+
+def test_defaults_cannot_grow_an_object_without_bound(api: RunningApi) -> None:
+    crds, things = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "/apis/a.b/v1/things"
+    text: dict[str, Any] = {"type": "string"}
+    items = {"type": "array", "items": {"type": "object", "properties": {"text": text}}}
+    schema = {"openAPIV3Schema": {"type": "object", "properties": {"list": items}}}
+    spec = {
+        "group": "a.b",
+        "scope": "Cluster",
+        "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+    }
+
+    def create(name: str, count: int, query: str = "") -> int:
+        thing = {"metadata": {"name": name}, "list": [{}] * count}
+        return api.json("POST", things + query, thing)[0]
+
+    assert api.json("POST", crds, {"metadata": {"name": "things.a.b"}, "spec": spec})[0] == 201
+    eventually(lambda: create("old", 200) == 201)
+    text["default"] = "x" * 100_000
+    merge = "application/merge-patch+json"
+    assert api.json("PATCH", f"{crds}/things.a.b", {"spec": spec}, Content_Type=merge)[0] == 200
+    eventually(lambda: create("new", 200, "?dryRun=All") == 413)
+    assert create("few", 3) == 201
+    assert api.json("GET", f"{things}/old")[0] == 200
+    assert api.json("DELETE", f"{things}/old")[0] == 200
+
+
+def test_a_large_policy_applies_to_the_next_matching_write(api: RunningApi) -> None:
+    group, secrets = "/apis/admissionregistration.k8s.io/v1", "/api/v1/namespaces/default/secrets"
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["secrets"]}
+    policy = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": f"object.metadata.name != 'n{n}'"} for n in range(200)],
+    }
+    binding = {"policyName": "large", "validationActions": ["Deny"]}
+    for plural, spec in (("policies", policy), ("policybindings", binding)):
+        path = f"{group}/validatingadmission{plural}"
+        assert api.json("POST", path, {"metadata": {"name": "large"}, "spec": spec})[0] == 201
+        assert api.json("GET", f"{path}/large")[0] == 200
+    assert api.json("POST", secrets, {"metadata": {"name": "n199"}})[0] == 422
+    assert api.json("POST", secrets, {"metadata": {"name": "other"}})[0] == 201
+
+
+@pytest.mark.parametrize("in_metadata", [True, False])
+def test_the_cache_finds_the_labels_and_fields_of_a_large_object(in_metadata: bool) -> None:
+    managers = {"managedFields": [{"fieldsV1": {'k:é😀"}],"': {}}}]}
+    labels = {"labels": {"a": "b"}}
+    metadata = {"annotations": {"é": "😀}]"}, **(managers if in_metadata else {}), **labels}
+    obj = {"kind": "K", "apiVersion": "v", "metadata": metadata}
+    stored = encoding.encode({**obj, "x": "é" * entry.OUTLINE_BYTES, "spec": managers, "y": "z"})
+    assert entry.read("k", stored, 1, lambda _: {}).labels == {"a": "b"}
+    assert entry.read("k", stored, 1, lambda found: {"y": found.get("y", "")}).fields["y"] == "z"
+    assert "x" not in encoding.decode_outline(stored, metadata_only=True)
+
+
+def test_merged_requirements_select_the_same_objects_as_the_selector() -> None:
+    forms = ["{}", "!{}", "{}=1", "{}!=2", "{} in (1,2)", "{} notin (1,x)", "{}>1", "{}>2", "{}<3"]
+    chance = random.Random(0)
+    for _ in range(3000):
+        terms = [form.format(chance.choice("ab")) for form in chance.choices(forms, k=3)]
+        selector = selectors.parse_labels(",".join(terms))
+        labels = {key: chance.choice("123x") for key in "ab" if chance.random() < 0.7}
+        selected = Selection("", selector).matches(entry.Entry("", 1, b"", labels, {}))
+        assert selected == selector.matches(labels), (terms, labels)
+
+
+def test_streamed_yaml_is_the_same_as_that_of_the_library() -> None:
+    texts = ["", "yes", "1", "1e3", "null", "a: b", "a\nb\n", "é", "x " * 100, "2026-01-01", "<<"]
+    obj = {"z": texts, "a": [{}, [], None, True, 1, 1.5, 1e30], "m": dict.fromkeys(texts, 0)}
+    assert yaml_codec.encode(obj).decode() == yaml.dump(obj, Dumper=Dumper)
 
 
 def test_a_table_watch_delivers_large_and_small_events_in_order(api: RunningApi) -> None:
