@@ -255,7 +255,9 @@ class VolumeManager:
             if not self._placements.others(placed):
                 self._locks.pop(placed.storage, None)
         await self._report(self.in_use())
-        if left := mounting.below(os.path.join(self._data_dir, "pods", uid, "volumes")):
+        volumes = os.path.join(self._data_dir, "pods", uid, "volumes")
+        await asyncio.to_thread(written.unmount_all, volumes)
+        if left := mounting.below(volumes):
             raise OSError(f"{left[0]} is still mounted: its files are not removed")
 
     async def _report(self, names: list[str]) -> None:

@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import replace
 
-from cluster.kubelet.volumes import atomic_writer, ownership, payload
+from cluster.kubelet.volumes import atomic_writer, mounting, ownership, payload
 from cluster.machinery.meta import Object
 
 
@@ -19,6 +19,9 @@ def bring_up_to_date(
 ) -> None:
     """Raises ConfigError, naming what is missing. fsGroup may read all of it."""
     os.makedirs(folder, exist_ok=True)
+    # Files on disk are from an earlier release. A running container still uses that directory.
+    if _is_sensitive(volume) and os.geteuid() == 0 and _is_empty_directory(folder):
+        mounting.tmpfs(folder, None)
     os.chmod(folder, 0o755)
     files = payload.files(pod, volume, objects, allocatable)
     group, _ = ownership.group_of(pod)
@@ -30,3 +33,19 @@ def bring_up_to_date(
     files = {path: replace(file, mode=file.mode | 0o440) for path, file in files.items()}
     if atomic_writer.write(folder, files):
         ownership.give(folder, group, "Always", read_only=True)
+
+
+def _is_sensitive(volume: Object) -> bool:
+    """Check whether the volume belongs in memory. As in Kubernetes, only ConfigMaps do not."""
+    return payload.kind_of(volume) != "configMap"
+
+
+def _is_empty_directory(folder: str) -> bool:
+    return not os.path.ismount(folder) and not os.listdir(folder)
+
+
+def unmount_all(volumes_folder: str) -> None:
+    """Unmount the in-memory volumes of a pod, which discards their content. Blocking."""
+    for kind in payload.WRITTEN:
+        if os.path.isdir(folder := os.path.join(volumes_folder, kind)):
+            mounting.unmount(folder)
