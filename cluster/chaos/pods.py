@@ -27,7 +27,7 @@ ENOUGH = 12
 """Good answers in a row: every pod has given some."""
 
 PROGRAM = f"""
-import http.server, os, socket
+import http.server, os, signal, socket
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -41,6 +41,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
 http.server.ThreadingHTTPServer((os.environ["POD_IP"], {PORT}), Handler).serve_forever()
 """
 """Answers with 200 if the pod can look up its own Service."""

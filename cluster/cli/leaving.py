@@ -22,7 +22,9 @@ def end_pods(folder: str, nodes: Iterable[str]) -> None:
 
 def halt_pods(folder: str, nodes: Iterable[str]) -> None:
     """As when a machine shuts down: what they have stored stays. Raises OSError."""
-    _each(folder, nodes, lambda data_dir: reap.halt(data_dir, GRACE_S))
+    nodes = list(nodes)
+    reap.terminate([os.path.join(folder, "nodes", node) for node in nodes], GRACE_S)
+    _each(folder, nodes, lambda data_dir: reap.halt(data_dir, 0))
 
 
 def _each(folder: str, nodes: Iterable[str], end: Callable[[str], Any]) -> None:

@@ -121,6 +121,10 @@ def cli() -> None:
 @click.option("--registries", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="YAML: settings of the registries that nodes pull from (mirrors, server, "
               "plain_http, insecure, ca); '*' is every other one.")  # fmt: skip
+@click.option("--oci-runtime", type=click.Choice(["auto", "builtin", "runc", "crun"]),
+              default="auto", show_default=True, envvar="RAYKUBE_OCI_RUNTIME", show_envvar=True,
+              help="The executor of --runtime process. auto uses runc or crun where one is "
+              "installed and works, and the built-in executor elsewhere.")  # fmt: skip
 @click.option("--host-files", type=click.Choice(["never", "offline", "always"]), default="offline",
               show_default=True, envvar="RAYKUBE_HOST_FILES", show_envvar=True,
               help="When containers run on the machine's own system instead of their image: while "

@@ -114,6 +114,8 @@ def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
         "ingress": options["ingress"],
         "runtime": runtime,
         "runtime_endpoint": endpoint,
+        "oci_runtime": options["oci_runtime"],
+        "unsafe_sysctls": [],
         "pod_networks": networks,
         "cluster_cidr": pods,
         "service_cluster_ip_range": services,

@@ -76,6 +76,10 @@ class ClusterSpec:
     """Whether nodes serve Ingresses and Gateways."""
     runtime: str = "process"
     """What runs the containers of nodes: see `kubelet.runtimes.choice`."""
+    oci_runtime: str = "builtin"
+    """The executor of the process runtime. Clusters created before this field keep `builtin`."""
+    unsafe_sysctls: list[str] | None = None
+    """The unsafe sysctls that pods may set. Clusters created before this field allow all."""
     pod_networks: bool = False
     """Whether each pod has a network namespace (see `kubelet.network`); else all are on loopback
     addresses of the machine."""

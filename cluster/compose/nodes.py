@@ -64,6 +64,8 @@ def node_actor(
         "tls": tls,
         "rotate_certificates": True,
         "runtime": builder.cluster.runtime,
+        "oci_runtime": builder.cluster.oci_runtime,
+        "unsafe_sysctls": builder.cluster.unsafe_sysctls,
         "runtime_endpoint": builder.cluster.runtime_endpoint,
         "image_store": builder.cluster.image_store,
         "registries": builder.cluster.registries,

@@ -24,7 +24,7 @@ spec:
             - python3
             - -c
             - |
-              import http.server, os
+              import http.server, os, signal
               PATH = os.environ.get("RAYKUBE_MOUNTS", "") + "/ledger/lines"
               class Handler(http.server.BaseHTTPRequestHandler):
                   def do_POST(self):
@@ -40,6 +40,7 @@ spec:
                       self.send_header("Content-Length", str(len(body)))
                       self.end_headers()
                       self.wfile.write(body)
+              signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
               http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8080), Handler).serve_forever()
       volumes: [{ name: ledger, persistentVolumeClaim: { claimName: ledger } }]
 ---

@@ -60,6 +60,13 @@ def _checked(check: Callable[[Mapping[str, Any]], object]) -> Callable[[Any], Ob
     return convert
 
 
+def _commands(given: Mapping[str, Any]) -> dict[str, list[str]]:
+    for name, words in given.items():
+        if not (isinstance(words, list) and words and all(isinstance(w, str) for w in words)):
+            raise ValueError(f"expected a list with the program and its options for {name}")
+    return dict(given)
+
+
 def _count(given: Any) -> str:
     return str(int(given))
 
@@ -118,6 +125,7 @@ _FIELDS: Mapping[str, tuple[str, Callable[[Any], Any]]] = {
     "memorySwap": ("may_swap", _swap),
     "podPidsLimit": ("pod_pids_max", int),
     "allowedUnsafeSysctls": ("unsafe_sysctls", list),
+    "ociHandlers": ("oci_handlers", _commands),
     "cgroupsPerQOS": ("cgroups", bool),
     "resolvConf": ("resolv_conf", str),
     "staticPodPath": ("static_pod_path", str),

@@ -54,6 +54,7 @@ def sandbox(
         sysctls={with_dots(each["name"]): each["value"] for each in sysctls},
         cgroup_parent=cgroup_parent,
         addresses=addresses,
+        grace_s=spec.get("terminationGracePeriodSeconds", 30),
     )
 
 

@@ -560,8 +560,9 @@ class Kubelet:
 
     async def health(self) -> Health:
         ready = self._agent.registered.is_set() and self._pods.has_synced
-        detail = "" if ready else "waiting for the API server"
-        return Health(ready, detail, {"pods": len(self._runners)})
+        runtime = f"{self._runtime.name}://{self._runtime.version}"
+        detail = f"runtime {runtime}" if ready else "waiting for the API server"
+        return Health(ready, detail, {"pods": len(self._runners), "runtime": runtime})
 
 
 def _certificate(folder: str, name: str, files: Mapping[str, Any]) -> CertificateFile | None:

@@ -50,6 +50,10 @@ class KubeletSettings:
     """The file with the machine's name servers; "" for none."""
     runtime: str = "process"
     """Who runs containers: `process`, `cri`, `docker`."""
+    oci_runtime: str = "builtin"
+    """The executor of `process`: `builtin`, `auto` (runc or crun if one works), or a handler."""
+    oci_handlers: Mapping[str, Sequence[str]] | None = None
+    """More RuntimeClass handlers for `process`: the command of an OCI runtime, by name."""
     runtime_endpoint: str = ""
     """The socket of `cri` and `docker`."""
     sandbox_image: str = ""
@@ -85,7 +89,7 @@ class KubeletSettings:
     may_swap: bool = False
     """Whether containers of burstable pods have a share of the swap, with control groups v2."""
     unsafe_sysctls: Sequence[str] | None = None
-    """That pods may set, beside the safe ones; all that pods have for themselves without it."""
+    """The unsafe sysctls that pods may set; if unset, all namespaced ones."""
     pod_pids_max: int = 4096
     """Processes in a pod."""
     log_size_bytes_max: int = 10 << 20

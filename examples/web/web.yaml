@@ -59,7 +59,7 @@ metadata:
   name: web
 data:
   web.py: |
-    import html, http.server, os, string
+    import html, http.server, os, signal, string
 
     PAGE = string.Template("""<!doctype html>
     <html lang="en"><head><meta charset="utf-8"><title>$host</title><style>
@@ -79,6 +79,7 @@ data:
             self.end_headers()
             self.wfile.write(body)
 
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
     http.server.ThreadingHTTPServer((os.environ["POD_IP"], 8080), Handler).serve_forever()
 ---
 apiVersion: networking.k8s.io/v1

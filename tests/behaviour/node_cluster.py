@@ -222,6 +222,7 @@ class Cluster:
 def pod(name: str, *command: str, container: Any = None, **spec: Any) -> dict[str, Any]:
     main = {"name": "main", "image": "any", "imagePullPolicy": "IfNotPresent"}
     main |= {"command": list(command)} | (container or {})
+    spec.setdefault("terminationGracePeriodSeconds", 1)  # PID 1 ignores SIGTERM without a handler.
     return {
         "apiVersion": "v1",
         "kind": "Pod",

@@ -27,10 +27,10 @@ async def apart(work: Callable[[], Result]) -> Result:
         thread.shutdown(wait=False)
 
 
-def hold(path: str) -> None:
-    """This thread's network stays, as the file `path`, until `release`."""
+def hold(path: str, namespace: str = OWN) -> None:
+    """Keep a namespace alive as the file `path`, until `release`."""
     os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600))
-    linux.mount(OWN, path, flags=linux.MS_BIND)
+    linux.mount(namespace, path, flags=linux.MS_BIND)
 
 
 def is_held(path: str) -> bool:

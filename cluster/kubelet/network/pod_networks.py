@@ -14,8 +14,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from cluster.kubelet.network import namespaces
-from cluster.kubelet.runtimes.helpers import linux
-from cluster.kubelet.runtimes.helpers.namespaces import NETWORK_SYSCTLS, set_sysctls
+from cluster.kubelet.runtimes.helpers import linux, sysctl
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV6
 from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
@@ -66,7 +65,7 @@ class PodNetworks:
                         _introduce(outside, name, inside, ways)
         finally:
             os.close(node)
-        set_sysctls(sysctls, NETWORK_SYSCTLS)
+        sysctl.write(sysctl.having(sysctl.NETWORK, sysctls))
         namespaces.hold(path)
 
     async def detach(self, uid: str) -> None:

@@ -63,6 +63,8 @@ class PodSandbox:
     """What the kubelet has chosen for the pod; a runtime may give it others."""
     cgroup_parent: str = ""
     """The pod's control group, as a path in the node's tree; "" where there is none."""
+    grace_s: float = 30.0
+    """The pod's termination grace period, for a shutdown that happens without the kubelet."""
 
 
 @dataclass(frozen=True)

@@ -63,6 +63,8 @@ def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | 
             images=images,
             networks=networks,
             private=config["private"],
+            oci_runtime=config["oci_runtime"],
+            oci_handlers=config["oci_handlers"],
             **logs,
         )
     endpoint = config["runtime_endpoint"]

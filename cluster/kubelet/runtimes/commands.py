@@ -11,31 +11,29 @@ import struct
 from collections.abc import Sequence
 
 from actors.tasks import Tasks
-from cluster.kubelet.runtimes.base import RuntimeFailure
+from cluster.kubelet.runtimes.base import ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.descriptors import Sink, Source, readable
-from cluster.kubelet.runtimes.helpers import attachments, terminal
+from cluster.kubelet.runtimes.helpers import attachments, session, streams, terminal
 from cluster.kubelet.runtimes.interactive import Pieces, StreamOptions
-from cluster.kubelet.runtimes.session_helpers import SessionHelpers
+from cluster.kubelet.runtimes.launcher import RESPONSE_BYTES_MAX, Launcher
 
 _START_TIMEOUT_S = 120.0
 _END_TIMEOUT_S = 5.0
+_TIMED_OUT_CODE, _CANNOT_START_CODE, _KILLED_CODE = -1, 126, 137
 
 
 class Command:
-    """A command that the helper `session` runs; `control` closed makes the helper kill it."""
+    """A command that `helpers.session` runs. Closing `link` makes the session kill it."""
 
-    def __init__(
-        self,
-        process: asyncio.subprocess.Process,
-        control: socket.socket,
-        wanted: StreamOptions,
-        ends: Sequence[int],
-    ) -> None:
-        self._process, self._control = process, control
+    def __init__(self, link: socket.socket, wanted: StreamOptions, ends: Sequence[int]) -> None:
+        self._link = link
         self._master: int | None = None
         self.stdin: Sink | None = None
         self.stdout: Source | None = None
         self.stderr: Source | None = None
+        self._exited = asyncio.Event()
+        self._code = _KILLED_CODE
+        asyncio.get_running_loop().add_reader(link.fileno(), self._on_exit)
         if wanted.tty:
             (self._master,) = ends
             self.stdin, self.stdout = Sink(os.dup(ends[0])), Source(os.dup(ends[0]))
@@ -48,26 +46,33 @@ class Command:
         if wanted.stderr:
             self.stderr = Source(left.pop(0))
 
+    def _on_exit(self) -> None:
+        asyncio.get_running_loop().remove_reader(self._link.fileno())
+        with contextlib.suppress(OSError, ValueError):  # The session itself was killed.
+            self._code = int(self._link.recv(RESPONSE_BYTES_MAX))
+        self._exited.set()
+        for source in (self.stdout, self.stderr):
+            if source is not None:
+                source.finish_soon()
+
     def resize(self, columns: int, rows: int) -> None:
         if self._master is not None:
             with contextlib.suppress(OSError):
                 terminal.resize(self._master, columns, rows)
 
     async def wait(self) -> int:
-        code = await self._process.wait()
-        for source in (self.stdout, self.stderr):
-            if source is not None:
-                source.finish_soon()
-        return code
+        await self._exited.wait()
+        return self._code
 
     async def close(self) -> None:
-        self._control.close()
         try:
-            await asyncio.wait_for(self._process.wait(), _END_TIMEOUT_S)
-        except TimeoutError:
-            self._process.kill()
-            await self._process.wait()
+            with contextlib.suppress(OSError):  # TimeoutError included.
+                self._link.shutdown(socket.SHUT_WR)
+                await asyncio.wait_for(self._exited.wait(), _END_TIMEOUT_S)
         finally:
+            asyncio.get_running_loop().remove_reader(self._link.fileno())
+            self._link.close()
+            self._exited.set()
             for stream in (self.stdin, self.stdout, self.stderr):
                 if stream is not None:
                     stream.close()
@@ -76,37 +81,62 @@ class Command:
 
 
 async def start(
-    helpers: SessionHelpers, folder: str, command: Sequence[str], wanted: StreamOptions
+    launcher: Launcher,
+    folder: str,
+    command: Sequence[str],
+    wanted: StreamOptions,
+    *,
+    merge: bool = False,
 ) -> Command:
-    """Raises RuntimeFailure if the command cannot be started."""
-    helper = await helpers.take()
-    order = {"folder": folder, "wanted": wanted.__dict__, "command": list(command)}
-    data = json.dumps(order).encode()
-    try:
-        async with asyncio.timeout(_START_TIMEOUT_S):
-            await _send(helper.control, struct.pack("!I", len(data)) + data)
-            await readable(helper.control.fileno())
-        answer, ends, _, _ = socket.recv_fds(helper.control, 8192, 3)
-        error = json.loads(answer)["error"] if answer else "the helper ended"
-    except BaseException as failure:
-        await helper.end()
-        if isinstance(failure, TimeoutError | OSError):
-            reason = str(failure) or f"no answer within {_START_TIMEOUT_S:.0f} s"
+    """Start a command in the container of a bundle. Raises RuntimeFailure."""
+    names = [name for name in streams.NAMES if getattr(wanted, name)]
+    request = {"command": list(command), "streams": names, "tty": wanted.tty, "merge": merge}
+    with contextlib.ExitStack() as on_failure:
+        try:
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                link = on_failure.enter_context(await _send(launcher, folder, request))
+                await readable(link.fileno())
+            response, ends, _, _ = socket.recv_fds(link, RESPONSE_BYTES_MAX, 3)
+        except OSError as failure:
+            reason = str(failure) or f"no response within {_START_TIMEOUT_S:.0f} s"
             raise RuntimeFailure("ExecFailed", f"the command did not start: {reason}") from None
-        raise
-    if error:
-        await helper.end()
-        raise RuntimeFailure("ExecFailed", error)
-    helpers.keep_spare()
-    return Command(helper.process, helper.control, wanted, ends)
+        if response != session.STARTED:
+            cause = response.decode(errors="replace") or "the exec session was killed"
+            raise RuntimeFailure("ExecFailed", cause)
+        on_failure.pop_all()
+    return Command(link, wanted, ends)
 
 
-async def _send(control: socket.socket, data: bytes) -> None:
-    sink = Sink(os.dup(control.fileno()))
+async def _send(launcher: Launcher, folder: str, request: object) -> socket.socket:
+    """Pass the request as a file, because a command may be larger than a packet."""
+    descriptor = os.memfd_create("exec")
     try:
-        await sink.write(data)
+        os.pwrite(descriptor, json.dumps(request).encode(), 0)
+        return await launcher.request(folder, [descriptor])
     finally:
-        sink.close()
+        os.close(descriptor)
+
+
+async def run(
+    launcher: Launcher, folder: str, words: Sequence[str], timeout_s: float, output_bytes_max: int
+) -> ExecResult:
+    """Run a command to its end and collect its output. Kill it after the timeout."""
+    output, command = bytearray(), None
+    try:
+        async with asyncio.timeout(timeout_s):
+            command = await start(launcher, folder, words, StreamOptions(stdout=True), merge=True)
+            assert command.stdout is not None
+            while part := await command.stdout.read():
+                output += part[: max(0, output_bytes_max - len(output))]
+                await asyncio.sleep(0)  # A command that never pauses must not block the kubelet.
+            return ExecResult(await command.wait(), bytes(output))
+    except TimeoutError:
+        return ExecResult(_TIMED_OUT_CODE, bytes(output), timed_out=True)
+    except RuntimeFailure as failure:
+        return ExecResult(_CANNOT_START_CODE, failure.message.encode()[:output_bytes_max])
+    finally:
+        if command is not None:
+            await command.close()
 
 
 class _AttachedInput:

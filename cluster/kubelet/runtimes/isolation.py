@@ -7,15 +7,36 @@
 
 from __future__ import annotations
 
+import os
+import re
+
 from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import capabilities
-from cluster.kubelet.runtimes.helpers.namespaces import IPC_SYSCTLS, NETWORK_SYSCTLS
+from cluster.kubelet.runtimes.helpers import capabilities, sysctl
 
 PLAIN_WARNING = (
     "this node cannot give containers their own file system (no root and no user namespaces, or no "
     "overlayfs): the pod can read all that the node's user can, keys and other pods included, and "
     "its volumes are under $RAYKUBE_MOUNTS instead of at their mountPath"
 )
+
+
+def kernel_version() -> tuple[int, ...]:
+    return tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2])
+
+
+def has_all_users() -> bool:
+    """Check whether this process is in the host's user namespace, and not in a rootless one."""
+    try:
+        with open("/proc/self/uid_map", encoding="utf-8") as file:
+            return file.read().split() == ["0", "0", str(2**32 - 1)]
+    except FileNotFoundError:  # The kernel has no user namespaces.
+        return True
+
+
+def network_defaults() -> dict[str, str]:
+    """Let every user of a pod bind low ports and send pings, as Docker and containerd 2 do."""
+    ping = {"net.ipv4.ping_group_range": "0 2147483647"} if has_all_users() else {}
+    return {"net.ipv4.ip_unprivileged_port_start": "0", **ping}
 
 
 def capabilities_of(spec: ContainerSpec) -> frozenset[str]:
@@ -25,7 +46,7 @@ def capabilities_of(spec: ContainerSpec) -> frozenset[str]:
 
 def refuse_what_is_not_there(spec: ContainerSpec, *, own_network: bool) -> None:
     """Raises RuntimeFailure for settings that this runtime would have to ignore."""
-    kept = IPC_SYSCTLS + NETWORK_SYSCTLS if own_network else IPC_SYSCTLS
+    kept = sysctl.IPC + sysctl.NETWORK if own_network else sysctl.IPC
     for name in spec.sandbox.sysctls if spec.sandbox else ():
         if not name.startswith(kept):
             text = f"sysctl {name} is one of the whole node: the pod has none of its own"

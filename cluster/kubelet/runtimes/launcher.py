@@ -1,4 +1,4 @@
-"""The kubelet's end of the helper `launcher`: one for all containers, started when it is needed."""
+"""The kubelet's connection to `helpers.launcher`, which is started on first use."""
 
 from __future__ import annotations
 
@@ -6,61 +6,64 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections.abc import Awaitable, Callable
+import sys
+from collections.abc import Sequence
 
-Spawn = Callable[[int], Awaitable[asyncio.subprocess.Process]]
-"""Starts the helper with this descriptor as its standard input."""
+from cluster.kubelet.runtimes.descriptors import readable
 
 TIMEOUT_S = 30.0
-_READ_SIZE_BYTES = 65536
+RESPONSE_BYTES_MAX = 8192
+_IMPORT_ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
+_BOOT = (
+    "import sys; sys.path.insert(0, sys.argv.pop(1)); "
+    "from cluster.kubelet.runtimes.helpers.launcher import main; main()"
+)
+_INHERITED = ("PATH", "LD_LIBRARY_PATH", "LANG", "LC_ALL", "LC_CTYPE", "HOME", "XDG_RUNTIME_DIR")
 _FULL_S = 0.01
-_ERROR_LENGTH_MAX = 2000
 
 
 class Launcher:
-    def __init__(self, spawn: Spawn) -> None:
-        self._spawn = spawn
+    def __init__(self, label: str) -> None:
+        """`label` appears in the command line of all helpers, to identify their node in `ps`."""
+        self._label = label
         self._starting = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._control: socket.socket | None = None
 
     async def launch(self, folder: str) -> str:
-        """Start the container of the folder: "", or why its program could not be started.
-
-        A helper that was killed is replaced; the launch that it was at is lost.
-        """
+        """Start the container of a bundle. Return "", or why it could not be started."""
         try:
-            said = await asyncio.wait_for(self._answer(folder), TIMEOUT_S)
+            async with asyncio.timeout(TIMEOUT_S):
+                with await self.request(folder) as link:
+                    await readable(link.fileno())
+                    return link.recv(RESPONSE_BYTES_MAX).decode(errors="replace")
         except TimeoutError:
-            return f"the container's launcher did not answer in {TIMEOUT_S:.0f} s"
+            return f"the container did not start within {TIMEOUT_S:.0f} s"
         except OSError as failure:
-            return f"the launcher of containers cannot be started: {failure}"
-        return said.decode(errors="replace")[-_ERROR_LENGTH_MAX:]
+            return f"failed to start the container launcher: {failure}"
 
-    async def _answer(self, folder: str) -> bytes:
-        ours, theirs = socket.socketpair()
+    async def request(self, folder: str, files: Sequence[int] = ()) -> socket.socket:
+        """Fork a helper for a bundle and return the socket to it. Raises OSError.
+
+        A launcher that was killed is replaced.
+        """
+        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         ours.setblocking(False)
         try:
-            await self._send(os.fsencode(folder), theirs)
-            theirs.close()
-            parts = []
-            while part := await asyncio.get_running_loop().sock_recv(ours, _READ_SIZE_BYTES):
-                parts.append(part)
-            return b"".join(parts)
+            while True:
+                control = await self._ready()
+                try:
+                    socket.send_fds(control, [os.fsencode(folder)], [theirs.fileno(), *files])
+                    return ours
+                except BlockingIOError:
+                    await asyncio.sleep(_FULL_S)
+                except (BrokenPipeError, ConnectionResetError):
+                    await self.close()
+        except BaseException:
+            ours.close()
+            raise
         finally:
             theirs.close()
-            ours.close()
-
-    async def _send(self, folder: bytes, answer: socket.socket) -> None:
-        while True:
-            control = await self._ready()
-            try:
-                socket.send_fds(control, [folder], [answer.fileno()])
-                return
-            except BlockingIOError:  # many at once
-                await asyncio.sleep(_FULL_S)
-            except (BrokenPipeError, ConnectionResetError):
-                await self.close()
 
     async def _ready(self) -> socket.socket:
         async with self._starting:
@@ -68,12 +71,19 @@ class Launcher:
                 ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
                 ours.setblocking(False)
                 with theirs:
-                    self._process = await self._spawn(theirs.fileno())
+                    self._process = await asyncio.create_subprocess_exec(
+                        *(sys.executable, "-I", "-S", "-c", _BOOT, _IMPORT_ROOT, self._label),
+                        stdin=theirs.fileno(),
+                        stdout=asyncio.subprocess.DEVNULL,
+                        stderr=asyncio.subprocess.DEVNULL,
+                        env={name: os.environ[name] for name in _INHERITED if name in os.environ},
+                        start_new_session=True,
+                    )
                 self._control = ours
             return self._control
 
     async def close(self) -> None:
-        """The helper ends; what it has launched goes on."""
+        """Stop the launcher. Containers and commands keep running."""
         control, self._control = self._control, None
         process, self._process = self._process, None
         if control is not None:

@@ -1,9 +1,7 @@
-"""The process runtime: every container is a real process tree on this machine.
+"""The process runtime: runs containers as OCI bundles, without a daemon.
 
-With root, or where users may have namespaces, a container has its own pid, mount and host-name
-namespaces and an overlay over its image or the machine's system. Elsewhere ("plain") it has its own
-session, folder and environment, and finds its volumes under `$RAYKUBE_MOUNTS`. Where the machine
-has control groups for us, a container is in one of its own and has its limits.
+`bundles` describes a container, and an executor runs it: runc, another OCI runtime, or the built-in
+one. `isolation` lists what a container gets on hosts that offer less than root.
 """
 
 from __future__ import annotations
@@ -12,68 +10,68 @@ import asyncio
 import contextlib
 import errno
 import fcntl
+import logging
 import os
-import re
 import signal
 import uuid
 from collections import defaultdict
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from actors.tasks import Tasks
 from cluster.kubelet.cgroups.limits import UNLIMITED_GROUP
 from cluster.kubelet.cgroups.resources import container_limits
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.images.local import LocalImages, Prepared
 from cluster.kubelet.network.pod_networks import PodNetworks
 from cluster.kubelet.runtimes import (
+    bundles,
     commands,
-    container_record,
+    executors,
     isolation,
-    launching,
+    pod_ipc,
     process_usage,
+    reap,
     records,
-    seccomp_profiles,
-    shared_memory,
 )
 from cluster.kubelet.runtimes.base import (
     Container,
     ContainerSpec,
     ExecResult,
+    Mount,
     PodSandbox,
     Resources,
     RuntimeFailure,
     SandboxFailure,
     Usage,
 )
-from cluster.kubelet.runtimes.helpers import hooks
-from cluster.kubelet.runtimes.helpers.shim import KILL_NOW, write_json
+from cluster.kubelet.runtimes.executors import BUILTIN, Executor
+from cluster.kubelet.runtimes.helpers import bundle, hooks
+from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
 from cluster.kubelet.runtimes.host_system import HostSystem
 from cluster.kubelet.runtimes.images import ImageService, PullFailed
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.launcher import TIMEOUT_S, Launcher
-from cluster.kubelet.runtimes.session_helpers import SessionHelpers
+from cluster.kubelet.runtimes.oci_config import Placement
 
+log = logging.getLogger(__name__)
+
+_VERSION = "0.1.0"
 _KILL_TIMEOUT_S = 2.0
 HOLDER = ".pod"
-"""Named as no container can be: the first process of a pod that shares its process namespace."""
-
-
-_FOR_MAPPED_USERS = {
-    "net.ipv4.ip_unprivileged_port_start": "0",
-    "net.ipv4.ping_group_range": "0 2147483647",
-}
-"""Root of a user namespace has no rights over the pod's network: all may do there what root may."""
+"""The pause container of a pod that shares its PID namespace. No real container has this name."""
+_HOLDER_USER = 65535
+_PROBE = "! test -w /probe/shm"
+"""Fails if the executor ignores recursively read-only mounts, as runc did before 1.1."""
 
 
 class ProcessRuntime:
     """See `base.Runtime`. `isolation` is found out at start: "root" or "plain"."""
 
     name = "process"
-    version = "0.1.0"
     problem = ""
     reads_cdi = False
-    handlers: Collection[str] = ("", name)
 
     def __init__(
         self,
@@ -85,9 +83,17 @@ class ProcessRuntime:
         images: LocalImages | None = None,
         networks: PodNetworks | None = None,
         private: Sequence[str] = (),
+        oci_runtime: str = BUILTIN.name,
+        oci_handlers: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        """`networks`: None where pods share the node's. `private`: folders that containers on the
-        machine's own files do not see; this node's is one of them."""
+        """`networks`: None where pods share the node's. `private`: directories to hide from
+        containers on the host's files. `oci_runtime`, `oci_handlers`: see the kubelet's settings.
+        """
+        self._requested = oci_runtime
+        self._installed = executors.installed(oci_handlers or {})
+        self._default = BUILTIN
+        self.executor = BUILTIN.name
+        """The name and version of the default executor."""
         self._images = images
         self._networks = networks
         self._locks: dict[str, int] = {}
@@ -106,21 +112,29 @@ class ProcessRuntime:
         self._ended: dict[str, asyncio.Event] = {}
         self._watched: dict[str, int] = {}
         self._on_change: Callable[[str], None] = lambda _uid: None
-        self._helpers = SessionHelpers(launching.session)
-        self._launcher = Launcher(self._spawn_launcher)
+        self._launcher = Launcher(os.path.join(self.data_dir, "pods"))
+        self._tasks = Tasks()
         self._holders: dict[str, str] = {}
 
     @property
     def images(self) -> ImageService | None:
         return self._images
 
+    @property
+    def version(self) -> str:
+        return f"{_VERSION}+{self.executor}"
+
+    @property
+    def handlers(self) -> Collection[str]:
+        return ("", self.name, *(self._installed if self.isolation == "root" else [BUILTIN.name]))
+
     def mounts_read_only_below(self, handler: str) -> bool:
-        return self._is_apart
+        return self._is_apart and self._installed.get(handler, BUILTIN).shares_host_kernel
 
     def maps_users(self, handler: str) -> bool:
-        """Where owners of files can be translated below an overlay."""
-        release = tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2])
-        return self.isolation == "root" and release >= (5, 19)
+        """Only the built-in executor maps users. It needs ID-mapped mounts below an overlay."""
+        is_possible = self.isolation == "root" and isolation.kernel_version() >= (5, 19)
+        return is_possible and not self._installed.get(handler, BUILTIN).command
 
     @property
     def _is_apart(self) -> bool:
@@ -142,44 +156,78 @@ class ProcessRuntime:
             self.isolation = "root"
         else:
             self._own_users = await self._works("user")
+        self._default = await self._choose_executor()
+        self.executor = await asyncio.to_thread(self._default.describe)
         if self._images is not None:
             self._images.can_run = self._is_apart
         for folder in records.folders(self.data_dir):
             container = records.load(folder)
             if container is not None:
+                if container.running:
+                    bundles.migrate(folder)
+                elif container.reason == records.UNKNOWN:
+                    await asyncio.to_thread(reap.kill_container, folder)
                 self._adopt(container, folder)
                 if container.name == HOLDER and container.running:
                     self._holders[container.pod_uid] = container.container_id
         for uid in list(self._holders):
             self._end_holder_if_alone(uid)
 
+    async def _choose_executor(self) -> Executor:
+        """Raises ValueError if an executor was requested by name and does not work."""
+        if self._requested == BUILTIN.name:
+            return BUILTIN
+        is_auto = self._requested == executors.AUTO
+        for name in executors.PREFERRED if is_auto else [self._requested]:
+            if name not in self._installed:
+                problem = "it is not installed"
+            elif self.isolation != "root":
+                problem = "the node runs neither as root nor in a rootless cluster's namespaces"
+            elif not (problem := await self._probe("root", self._installed[name])):
+                return self._installed[name]
+            if not is_auto:
+                hint = "install it, or use `--oci-runtime builtin`"
+                raise ValueError(f"the OCI runtime {name} cannot be used: {problem}; {hint}")
+            log.info("the OCI runtime %s is not used: %s", name, problem)
+        return BUILTIN
+
     async def _works(self, kind: str) -> bool:
-        """Run a real container rather than guess from versions and user ids."""
-        folder = os.path.join(self.data_dir, f"probe-{uuid.uuid4().hex}")
-        spec = ContainerSpec("probe", "probe", 0, "probe", ["true"], dict(os.environ), "")
-        os.makedirs(folder)
+        problem = await self._probe(kind, BUILTIN)
+        if problem:
+            log.info("containers cannot have the isolation level %s: %s", kind, problem)
+        return not problem
+
+    async def _probe(self, kind: str, executor: Executor) -> str:
+        """Run a real container, rather than guess from versions. Return the problem, or ""."""
+        name = f"probe-{uuid.uuid4().hex}"
+        folder = os.path.join(self.data_dir, name)
+        spec = ContainerSpec(name, name, 0, name, ["true"], {}, os.path.join(folder, "log"))
+        if executor.command and executor.shares_host_kernel:
+            mount = Mount("/dev", "/probe", read_only=True, recursive="Enabled")
+            sandbox = PodSandbox(name, cgroup_parent=name)
+            spec = replace(spec, command=["sh", "-c", _PROBE], mounts=[mount], sandbox=sandbox)
         try:
-            record = self._record(spec, kind) | {"log": os.path.join(folder, "log")}
-            write_json(os.path.join(folder, "spec.json"), record | await self._system(kind, None))
-            error = await self._launch(folder)
+            await self._write_bundle(folder, spec, None, kind, executor)
+            if error := await self._launch(folder):
+                return error
             await self._gone(folder, TIMEOUT_S)
             ended = records.read_json(folder, "exit.json")
-            return bool(not error and ended and ended["exit_code"] == 0)
+            return "" if ended and ended["exit_code"] == 0 else "a test container failed"
+        except RuntimeFailure as failure:
+            return failure.message
         finally:
+            await asyncio.to_thread(reap.kill_container, folder)
             records.remove_tree(folder)
-
-    async def _system(self, kind: str, image: Prepared | None) -> dict[str, Any]:
-        """What a container without an image sees instead, as a part of its record."""
-        if kind == "plain" or image is not None:
-            return {}
-        return {"system": await asyncio.to_thread(self._host.record)}
+            if self._groups is not None:
+                with contextlib.suppress(OSError):
+                    self._groups.remove(name)
 
     async def stop(self) -> None:
         for container_id in list(self._watched):
             self._unwatch(container_id)
         for container_id in list(self._locks):
             self._release_image(container_id)
-        await self._helpers.close()
+        await self._tasks.stop()
         await self._launcher.close()
 
     def containers(self, pod_uid: str) -> list[Container]:
@@ -196,19 +244,21 @@ class ProcessRuntime:
         return [uid for uid, ids in self._by_pod.items() if ids]
 
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
-        """Its network, and a process namespace if the pod wants one: its first process outlives
-        the containers'. Other namespaces are those of whichever container runs."""
-        if sandbox.runtime_handler not in ("", self.name):
+        """Create the pod's network and IPC namespaces, and a PID namespace if it shares one."""
+        if sandbox.runtime_handler not in self.handlers:
             text = f'no runtime for "{sandbox.runtime_handler}" is configured'
             raise SandboxFailure(f"Failed to create pod sandbox: {text}")
-        if self.isolation == "root":
-            shared_memory.make(self.data_dir, sandbox)
-        if self._networks is not None and not sandbox.host_network:
-            try:
-                sysctls = (_FOR_MAPPED_USERS if sandbox.first_user else {}) | dict(sandbox.sysctls)
+        if sandbox.share_processes and not self._executor_for(sandbox).shares_host_kernel:
+            text = f'the handler "{sandbox.runtime_handler}" does not support shareProcessNamespace'
+            raise SandboxFailure(f"Failed to create pod sandbox: {text}; use `--runtime cri`")
+        try:
+            if self.isolation == "root":
+                await pod_ipc.make(self.data_dir, sandbox, self._any_process(sandbox.uid))
+            if self._networks is not None and not sandbox.host_network:
+                sysctls = isolation.network_defaults() | dict(sandbox.sysctls)
                 await self._networks.attach(sandbox.uid, sandbox.addresses, sysctls)
-            except OSError as error:
-                raise SandboxFailure(f"Failed to create pod sandbox: network: {error}") from error
+        except OSError as error:
+            raise SandboxFailure(f"Failed to create pod sandbox: {error}") from error
         shares = sandbox.share_processes and self.isolation == "root" and not sandbox.host_pid
         if shares and sandbox.uid not in self._holders:
             await self._hold(sandbox)
@@ -226,12 +276,17 @@ class ProcessRuntime:
             name=HOLDER,
             attempt=attempt,
             container_id=uuid.uuid4().hex,
-            command=["sleep", "infinity"],
+            command=["/pause"],
             env={},
             log_path=os.path.join(folder, "log"),
             sandbox=sandbox,
-            hostname=sandbox.hostname,
+            uid=_HOLDER_USER,
+            gid=_HOLDER_USER,
+            drop_capabilities=["ALL"],
+            no_new_privileges=True,
         )
+        if not isolation.has_all_users():  # A rootless cluster may have no other user.
+            spec = replace(spec, uid=0, gid=0)
         try:
             await self.run(spec)
         except RuntimeFailure as error:
@@ -246,10 +301,13 @@ class ProcessRuntime:
     def network(self, pod_uid: str) -> str:
         return self._networks.path(pod_uid) if self._networks is not None else ""
 
-    def _neighbour(self, pod_uid: str) -> str:
-        """The folder of a container of the pod that runs, or ""."""
-        running = [each for each in self._all(pod_uid) if each.running]
-        return self._folders[running[0].container_id] if running else ""
+    def _any_process(self, pod_uid: str) -> int | None:
+        """Return the first process of any running container of the pod."""
+        for container in self._all(pod_uid):
+            with contextlib.suppress(OSError):
+                if container.running:
+                    return bundle.init_pid(self._folders[container.container_id])
+        return None
 
     async def run(self, spec: ContainerSpec) -> Container:
         isolation.refuse_what_is_not_there(spec, own_network=bool(self.network(spec.pod_uid)))
@@ -289,29 +347,76 @@ class ProcessRuntime:
 
     async def _run(self, spec: ContainerSpec, image: Prepared | None) -> Container:
         folder = records.folder_of(self.data_dir, spec.pod_uid, spec.name, spec.attempt)
-        kind = self._isolation_for(spec)
-        record = self._record(spec, kind, folder, image) | await self._system(kind, image)
-        records.remove_tree(folder)
-        os.makedirs(folder, mode=0o755)
-        os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
-        if kind == "plain":
-            os.makedirs(os.path.join(folder, "cwd"), mode=0o755)
-        write_json(os.path.join(folder, "spec.json"), record | self._make_group(spec))
-        error = await self._launch(folder)
-        return await self._started(folder, error)
+        executor = BUILTIN if spec.name == HOLDER else self._executor_for(spec.sandbox)
+        await self._write_bundle(folder, spec, image, self._isolation_for(spec), executor)
+        return self._started(folder, await self._launch(folder))
 
-    def _make_group(self, spec: ContainerSpec) -> dict[str, Any]:
-        """Its control group, as the part of the record that the helpers want."""
-        parent = spec.sandbox.cgroup_parent if spec.sandbox else ""
-        if self._groups is None or not parent:
-            return {}
-        path = f"{parent}/{spec.container_id}"
+    def _executor_for(self, sandbox: PodSandbox | None) -> Executor:
+        if sandbox is not None and sandbox.runtime_handler in self._installed:
+            return self._installed[sandbox.runtime_handler]
+        maps_users = sandbox is not None and sandbox.first_user
+        return BUILTIN if maps_users or self.isolation != "root" else self._default
+
+    async def _write_bundle(
+        self,
+        folder: str,
+        spec: ContainerSpec,
+        image: Prepared | None,
+        kind: str,
+        executor: Executor,
+    ) -> None:
+        """Create the container's cgroup and its bundle. Raises RuntimeFailure."""
+        sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
+        record: dict[str, Any] = {
+            "executor": executor.command,
+            "grace_s": sandbox.grace_s,
+            "is_pause": spec.name == HOLDER,
+            "log_size_bytes_max": self._log_limits[0],
+            "log_files_max": self._log_limits[1],
+        }
+        if kind != "plain" and image is None and spec.name != HOLDER:
+            record["system"] = await asyncio.to_thread(self._host.record)
+        placement = Placement(
+            isolation=kind,
+            rootfs="/" if kind == "plain" else os.path.join(folder, bundle.ROOTFS),
+            namespaces=self._namespaces(spec, sandbox, kind),
+            first_user=sandbox.first_user if image is not None else 0,
+            shared_memory=pod_ipc.shared_memory(self.data_dir, sandbox) if kind == "root" else "",
+            system_directories=record["system"]["folders"] if "system" in record else (),
+            shares_host_kernel=executor.shares_host_kernel,
+        )
+        tree = self._groups if sandbox.cgroup_parent else None
+        path = f"{sandbox.cgroup_parent}/{spec.container_id}"
+        if tree is not None:
+            record["cgroup"] = bundles.cgroup_record(tree, path)
+            own = bundles.cgroups_path(tree, path), bundles.cgroup_mounts(tree, path)
+            placement = replace(placement, cgroups_path=own[0], cgroup_mounts=own[1])
+        await asyncio.to_thread(
+            bundles.write, folder, spec, image, placement, record, self.data_dir
+        )
         try:
-            self._groups.create(path, container_limits(spec.resources))
+            if tree is not None:
+                tree.create(path, container_limits(spec.resources))
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from None
-        members, kills = self._groups.members_files(path), self._groups.kills_file(path)
-        return {"cgroup": {"path": path, "members": members, "kills": kills}}
+
+    def _namespaces(self, spec: ContainerSpec, sandbox: PodSandbox, kind: str) -> dict[str, str]:
+        """Choose the namespaces: a path to join, or "" for a new one. Raises RuntimeFailure."""
+        found = {"network": path} if (path := self.network(spec.pod_uid)) else {}
+        if kind == "plain":
+            return found
+        found |= {"mount": "", "uts": ""}
+        if not sandbox.host_ipc:
+            found["ipc"] = pod_ipc.namespace(self.data_dir, sandbox)
+        if sandbox.host_pid:
+            return found
+        if not (target := spec.target_id or self._holders.get(spec.pod_uid, "")):
+            return found | {"pid": ""}
+        try:
+            return found | {"pid": f"/proc/{bundle.init_pid(self._folders[target])}/ns/pid"}
+        except (KeyError, OSError):
+            text = "failed to join the PID namespace: its first process has exited"
+            raise RuntimeFailure("CreateContainerError", text) from None
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
         path = self._group_of.get(container_id)
@@ -324,10 +429,7 @@ class ProcessRuntime:
             raise OSError(errno.EBUSY, f"attempting to set {text}")
         self._groups.limit(path, container_limits(wanted))
 
-    async def _started(self, folder: str, error: str) -> Container:
-        if error and (ended := records.read_json(folder, "exit.json")) is not None:
-            ended |= {"reason": "StartError", "message": error}
-            write_json(os.path.join(folder, "exit.json"), ended)
+    def _started(self, folder: str, error: str) -> Container:
         container = records.load(folder)
         if container is not None:
             self._adopt(container, folder)
@@ -335,29 +437,12 @@ class ProcessRuntime:
             raise RuntimeFailure("RunContainerError", error or "the container did not start")
         return container
 
-    def _record(
-        self, spec: ContainerSpec, kind: str, folder: str = "", image: Prepared | None = None
-    ) -> dict[str, Any]:
-        """`container_record.of`, and what this runtime knows of the node and the pod's others."""
-        shares_with = spec.target_id or self._holders.get(spec.pod_uid, "")
-        return container_record.of(spec, kind, folder, image) | {
-            **seccomp_profiles.record(spec, kind, self.data_dir),
-            "join": self._folders.get(shares_with, ""),
-            "ipc_of": self._neighbour(spec.pod_uid),
-            "shm": shared_memory.source(self.data_dir, spec) if kind == "root" else "",
-            "network": self.network(spec.pod_uid),
-            "log_size_bytes_max": self._log_limits[0],
-            "log_files_max": self._log_limits[1],
-        }
-
-    async def _spawn_launcher(self, control: int) -> asyncio.subprocess.Process:
-        return await launching.launcher(control, os.path.join(self.data_dir, "pods"))
-
     async def _launch(self, folder: str) -> str:
         """Returns "" or why the program could not be started."""
         error = await self._launcher.launch(folder)
         if error:
             await self._gone(folder)
+            await asyncio.to_thread(reap.kill_container, folder)  # A start may have timed out.
         return error
 
     async def _gone(self, folder: str, timeout_s: float = _KILL_TIMEOUT_S) -> None:
@@ -420,12 +505,31 @@ class ProcessRuntime:
 
     def _on_end(self, container_id: str) -> None:
         self._unwatch(container_id)
+        if records.read_json(self._folders[container_id], "exit.json") is None:
+            self._tasks.run("container cleanup", self._kill_orphan(container_id), container_id)
+        else:
+            self._finish(container_id)
+
+    async def _kill_orphan(self, container_id: str) -> None:
+        """Kill a container whose shim was killed, before it is reported as terminated."""
+        try:
+            await asyncio.to_thread(reap.kill_container, self._folders[container_id])
+            if self._groups is not None and (path := self._group_of.get(container_id)):
+                await asyncio.to_thread(self._groups.kill, path)
+        finally:
+            self._finish(container_id)
+
+    def _finish(self, container_id: str) -> None:
+        if container_id not in self._known:
+            return
         container = records.load(self._folders[container_id])
         if container is not None:
             self._known[container_id] = container
         self._remove_group(container_id)
         self._ended[container_id].set()
         pod_uid = self._known[container_id].pod_uid
+        if self._holders.get(pod_uid) == container_id:
+            del self._holders[pod_uid]
         self._end_holder_if_alone(pod_uid)
         self._on_change(pod_uid)
 
@@ -465,12 +569,12 @@ class ProcessRuntime:
         self, container_id: str, command: Sequence[str], *, timeout_s: float, output_bytes_max: int
     ) -> ExecResult:
         folder = self._folders[container_id]
-        return await launching.run_inside(folder, command, timeout_s, output_bytes_max)
+        return await commands.run(self._launcher, folder, command, timeout_s, output_bytes_max)
 
     async def open(
         self, container_id: str, command: Sequence[str], wanted: StreamOptions
     ) -> Running:
-        return await commands.start(self._helpers, self._folder(container_id), command, wanted)
+        return await commands.start(self._launcher, self._folder(container_id), command, wanted)
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> Running:
         return commands.attach(self._folder(container_id), wanted)
@@ -503,7 +607,7 @@ class ProcessRuntime:
                 self._groups.limit(path, UNLIMITED_GROUP)
 
     async def stop_pod(self, pod_uid: str) -> None:
-        await asyncio.to_thread(shared_memory.remove, self.data_dir, pod_uid)
+        await asyncio.to_thread(pod_ipc.remove, self.data_dir, pod_uid)
         if self._networks is not None:
             await self._networks.detach(pod_uid)
 

@@ -10,17 +10,20 @@ import json
 import os
 import signal
 import time
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Protocol
 
 from cluster.kubelet.cgroups import detection
 from cluster.kubelet.network import node_network, pod_networks
 from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.helpers import linux
+from cluster.kubelet.runtimes.helpers import external, linux
 from cluster.kubelet.runtimes.host_mounts import mounts
 from cluster.kubelet.volumes import local_store
 
 _DEATH_TIMEOUT_S = 10.0
+_KILLERS = 16
 CONTAINER_MANAGER = "container-manager.json"
 """In a node's folder: where the container runtime of its pods is."""
 
@@ -67,7 +70,7 @@ def halt(data_dir: str, grace_s: float) -> int:
     next kubelet finds what a restarted machine would show it. Raises as `reap`.
     """
     data_dir = os.path.abspath(data_dir)
-    _terminate(data_dir, grace_s)
+    terminate([data_dir], grace_s)
     ended = power_off(data_dir)
     pod_networks.release_all(data_dir)
     _unmount_all(data_dir)
@@ -77,15 +80,21 @@ def halt(data_dir: str, grace_s: float) -> int:
     return ended
 
 
-def _terminate(data_dir: str, grace_s: float) -> None:
-    """Shims pass the signal on to their programs, and end with them."""
-    found = [process for folder in records.folders(data_dir) if (process := _alive(folder))]
-    for process in found:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(process.pid, signal.SIGTERM)
-    deadline = time.monotonic() + grace_s
-    while any(process.is_alive() for process in found) and time.monotonic() < deadline:
-        time.sleep(0.01)
+def terminate(data_dirs: Iterable[str], grace_s: float) -> None:
+    """Send all containers of these nodes their stop signal, and wait until they have exited.
+
+    Each container gets `grace_s`, or its pod's grace period if that is shorter.
+    """
+    deadlines: dict[records.Process, float] = {}
+    for folder in (each for data_dir in data_dirs for each in records.folders(data_dir)):
+        if shim := _alive(folder):
+            own_s = (records.read_json(folder, "spec.json") or {}).get("grace_s", grace_s)
+            deadlines[shim] = time.monotonic() + min(grace_s, own_s)
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(shim.pid, signal.SIGTERM)
+    for shim, deadline in deadlines.items():
+        while shim.is_alive() and time.monotonic() < deadline:
+            time.sleep(0.01)
 
 
 def _alive(folder: str) -> records.Process | None:
@@ -139,28 +148,42 @@ def record(data_dir: str, runtime: str, endpoint: str) -> None:
         json.dump({"runtime": runtime, "endpoint": endpoint}, file)
 
 
+def kill_container(folder: str) -> int:
+    """Kill a container and its shim, and delete its state in an OCI runtime. Blocking.
+
+    Returns the number of processes. Raises TimeoutError if one survives SIGKILL for 10 s.
+    """
+    found: list[records.Process] = []
+    for process in (records.process_of(folder), records.init_of(folder)):
+        if process is not None and process.is_alive() and process not in found:
+            found += [process, *_family(process.pid)]
+    _kill(found)
+    _wait_gone(found)
+    if records.read_json(folder, "exit.json") is None:
+        external.delete(folder, records.read_json(folder, "spec.json") or {})
+    return len(found)
+
+
 def _kill_all(data_dir: str) -> int:
-    killed: list[records.Process] = []
-    for folder in records.folders(data_dir):
-        process = records.process_of(folder)
-        if process is not None and process.is_alive():
-            killed += [process, *_family(process.pid)]
-    _kill(killed)
+    folders = list(records.folders(data_dir))
+    with ThreadPoolExecutor(_KILLERS) as pool:
+        killed = sum(pool.map(kill_container, folders))
     strays = _marked_processes(data_dir)
     _kill(strays)
-    _wait_gone(killed + strays)
+    _wait_gone(strays)
     groups = detection.recorded(data_dir)
     last = groups.kill("") if groups is not None else 0
-    return len(killed) + len(strays) + last
+    return killed + len(strays) + last
 
 
 def _family(pid: int) -> list[records.Process]:
-    """All descendants: a plain-mode shim's children do not die with it."""
-    found = []
-    for child in linux.children(pid):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            found.append(records.Process(child, linux.start_ticks(child)))
-            found += _family(child)
+    """List all descendants of a process."""
+    found, parents = [], [pid]
+    while parents:
+        for child in linux.children(parents.pop()):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                found.append(records.Process(child, linux.start_ticks(child)))
+                parents.append(child)
     return found
 
 

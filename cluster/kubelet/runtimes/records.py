@@ -1,8 +1,8 @@
 """Records of containers on disk: written, read and removed.
 
-`DATA/pods/UID/containers/NAME/ATTEMPT/` holds `spec.json` (written before the start),
-`process.json` (by the launcher, before anything runs), `user.json` (by the shim, before the
-container's own program begins) and `exit.json` (by the shim, at the end).
+`DATA/pods/UID/containers/NAME/ATTEMPT/` is a bundle (`helpers.bundle`). The kubelet also writes
+`user.json` there. The shim writes `process.json` for itself, `init.json` for the container's first
+process, and `exit.json`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import stat
+import subprocess
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
@@ -19,6 +20,7 @@ from cluster.kubelet.runtimes.base import Container, User
 from cluster.kubelet.runtimes.helpers import linux
 
 UNKNOWN_EXIT_CODE = 137
+UNKNOWN = "ContainerStatusUnknown"
 
 
 @dataclass(frozen=True)
@@ -71,9 +73,15 @@ def read_json(folder: str, name: str) -> dict[str, Any] | None:
         return None
 
 
-def process_of(folder: str) -> Process | None:
-    record = read_json(folder, "process.json")
+def process_of(folder: str, name: str = "process.json") -> Process | None:
+    """Return the container's shim."""
+    record = read_json(folder, name)
     return Process(record["pid"], record["start_ticks"]) if record else None
+
+
+def init_of(folder: str) -> Process | None:
+    """Return the container's first process."""
+    return process_of(folder, "init.json")
 
 
 def group_of(record: Mapping[str, Any]) -> str:
@@ -120,7 +128,7 @@ def _ended(container: Container, record: dict[str, Any] | None) -> Container:
             exit_code=UNKNOWN_EXIT_CODE,
             signal=9,
             finished_at_s=container.started_at_s,
-            reason="ContainerStatusUnknown",
+            reason=UNKNOWN,
             message="The container's supervising process was killed",
         )
     return replace(
@@ -148,5 +156,12 @@ def remove_tree(path: str) -> None:
         else:  # it could not be looked into
             shutil.rmtree(failed, onerror=make_accessible)
 
-    if os.path.lexists(path):
-        shutil.rmtree(path, onerror=make_accessible)
+    try:
+        if os.path.lexists(path):
+            shutil.rmtree(path, onerror=make_accessible)
+    except RecursionError:  # A container can nest directories deeper than Python can recurse.
+        subprocess.run(["chmod", "-R", "u+rwX", "--", path], capture_output=True, check=False)
+        done = subprocess.run(["rm", "-rf", "--", path], capture_output=True, check=False)
+        if done.returncode:
+            cause = done.stderr[-200:].decode(errors="replace")
+            raise OSError(f"failed to remove {path}: {cause}") from None

@@ -1,7 +1,7 @@
-"""Seccomp profiles of type Localhost: JSON files below `seccomp` in the node's folder.
+"""Adds a container's seccomp profile to its OCI configuration.
 
-Both forms are read: OCI's (`architectures`), and that of container engines' own defaults with
-`archMap`, `includes` and `excludes`. Rules are applied as runc does.
+A Localhost profile is a JSON file below `seccomp` in the node's directory. It may have the OCI
+format, or that of container engines with `archMap`, `includes` and `excludes`.
 """
 
 from __future__ import annotations
@@ -11,11 +11,13 @@ import json
 import os
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
+from functools import lru_cache
 from typing import Any
 
 from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import seccomp
-from cluster.kubelet.runtimes.isolation import capabilities_of
+from cluster.kubelet.runtimes.helpers.bundle import SECCOMP_PROGRAM
+from cluster.kubelet.runtimes.isolation import capabilities_of, kernel_version
 from cluster.kubelet.runtimes.libseccomp import OPERATORS, Comparison, Filter, number_of
 from cluster.machinery.meta import Object
 
@@ -38,45 +40,71 @@ def file_of(spec: ContainerSpec, node_folder: str) -> str:
     return os.path.join(node_folder, "seccomp", spec.seccomp.path)
 
 
-def record(spec: ContainerSpec, kind: str, node_folder: str) -> dict[str, str]:
-    """What the helpers of the process runtime are told. Raises RuntimeFailure.
-
-    `kind`: how far apart the container is kept (see `isolation`).
-    """
-    if spec.seccomp.kind != "Localhost" or spec.privileged:
-        return {"seccomp": "Unconfined" if spec.privileged else spec.seccomp.kind}
-    if kind == "plain" and os.geteuid() != 0 and not spec.no_new_privileges:
+def add(config: Object, spec: ContainerSpec, isolation: str, node_folder: str) -> None:
+    """Add the profile, and its compiled form for the built-in executor. Raises RuntimeFailure."""
+    if spec.privileged or spec.seccomp.kind == "Unconfined":
+        return
+    if spec.seccomp.kind == "RuntimeDefault":
+        add_default(config, capabilities_of(spec))
+        return
+    if isolation == "plain" and os.geteuid() != 0 and not spec.no_new_privileges:
         text = "without root a seccomp profile needs allowPrivilegeEscalation: false"
         raise RuntimeFailure("CreateContainerError", text)
     path = file_of(spec, node_folder)
     try:
-        with open(path, encoding="utf-8") as file:
-            text = file.read()
+        with open(path, "rb") as file:
+            content = file.read()
     except (OSError, ValueError) as error:
         why = f'cannot load seccomp profile "{path}": {error}'
         raise RuntimeFailure("CreateContainerError", why) from None
     try:
-        program = compiled(json.loads(text), capabilities_of(spec))
+        profile = _to_oci(json.loads(content), capabilities_of(spec), os.uname().machine)
+        program = _compile(profile, os.uname().machine)
     except (ValueError, TypeError, KeyError, AttributeError, OSError) as error:
         why = f'decoding seccomp profile failed "{path}": {error}'
         raise RuntimeFailure("CreateContainerError", why) from None
-    return {"seccomp": "Localhost", "seccomp_program": program.hex()}
+    config["linux"]["seccomp"], config["annotations"][SECCOMP_PROGRAM] = profile, program.hex()
 
 
-def compiled(profile: Object, kept: Collection[str], machine: str = "") -> bytes:
-    """The kernel's form, for a container with these capabilities.
+def add_default(config: Object, kept: Collection[str]) -> None:
+    """Add RuntimeDefault for a container with these capabilities."""
+    config["linux"]["seccomp"], config["annotations"][SECCOMP_PROGRAM] = _default(frozenset(kept))
 
-    Raises ValueError, TypeError, KeyError, AttributeError for what is no profile; OSError.
+
+@lru_cache(maxsize=32)
+def _default(kept: frozenset[str]) -> tuple[Object, str]:
+    try:
+        program = seccomp.packed(seccomp.default_filter(kept))
+    except seccomp.Unsupported as error:
+        raise RuntimeFailure("CreateContainerError", str(error)) from None
+    return seccomp.default_profile(kept), program.hex()
+
+
+def _to_oci(profile: Object, kept: Collection[str], machine: str) -> Object:
+    """Keep the rules that apply to this container and host, in the OCI format."""
+    rules = [
+        {key: rule[key] for key in ("action", "errnoRet", "args") if rule.get(key) is not None}
+        | {"names": rule.get("names") or [rule["name"]]}
+        for rule in profile.get("syscalls") or ()
+        if _holds(rule, kept, machine)
+    ]
+    found = {key: profile[key] for key in ("defaultAction", "defaultErrnoRet") if key in profile}
+    return found | {"architectures": _architectures(profile, machine), "syscalls": rules}
+
+
+def _compile(profile: Object, machine: str) -> bytes:
+    """Compile an OCI profile to BPF as runc does.
+
+    Raises ValueError, TypeError, KeyError or AttributeError for an invalid profile, and OSError.
     """
-    machine = machine or os.uname().machine
     default = _action(profile["defaultAction"], profile.get("defaultErrnoRet"))
     last = 0
     with Filter(default) as made:
-        for name in _architectures(profile, machine):
-            made.add_architecture(name)
-        for rule in profile.get("syscalls") or ():
+        for name in profile["architectures"]:
+            made.add_architecture(str(name).removeprefix("SCMP_ARCH_").lower())
+        for rule in profile["syscalls"]:
             action = _action(rule["action"], rule.get("errnoRet"))
-            if action == default or not _holds(rule, kept, machine):
+            if action == default:
                 continue
             for number in _numbers(rule):
                 last = max(last, number)
@@ -95,14 +123,12 @@ def _action(name: Any, number: Any) -> int:
                     if found in _WITH_NUMBER else 0)  # fmt: skip
 
 
-def _architectures(profile: Object, machine: str) -> Iterator[str]:
-    """By libseccomp's names."""
+def _architectures(profile: Object, machine: str) -> list[str]:
     found = list(profile.get("architectures") or ())
     for entry in profile.get("archMap") or ():
         if entry["architecture"] == f"SCMP_ARCH_{machine.upper()}":
             found += entry.get("subArchitectures") or ()
-    for name in found:
-        yield str(name).removeprefix("SCMP_ARCH_").lower()
+    return found
 
 
 def _holds(rule: Object, kept: Collection[str], machine: str) -> bool:
@@ -115,13 +141,9 @@ def _holds(rule: Object, kept: Collection[str], machine: str) -> bool:
         and have.isdisjoint(unwanted.get("caps") or ())
         and here in (wanted.get("arches") or [here])
         and here not in (unwanted.get("arches") or ())
-        and _kernel() >= _version(wanted.get("minKernel") or "0.0")
-        and not ("minKernel" in unwanted and _kernel() >= _version(unwanted["minKernel"]))
+        and kernel_version() >= _version(wanted.get("minKernel") or "0.0")
+        and not ("minKernel" in unwanted and kernel_version() >= _version(unwanted["minKernel"]))
     )
-
-
-def _kernel() -> tuple[int, ...]:
-    return _version(os.uname().release)
 
 
 def _version(text: str) -> tuple[int, ...]:
@@ -131,8 +153,7 @@ def _version(text: str) -> tuple[int, ...]:
 
 def _numbers(rule: Object) -> Iterator[int]:
     """Calls that nobody knows here are passed over, as runc does."""
-    names = rule.get("names") or [rule["name"]]
-    found = (number_of(str(name)) for name in names)
+    found = (number_of(str(name)) for name in rule["names"])
     return (number for number in found if number is not None)
 
 

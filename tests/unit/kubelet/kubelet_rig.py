@@ -42,18 +42,19 @@ class Rig:
     def create(self, name: str, *command: str, **spec: Any) -> None:
         container = {"name": "main", "image": "any", "command": list(command)}
         container |= spec.pop("container", {})
+        brief = {"terminationGracePeriodSeconds": 1}  # PID 1 ignores SIGTERM without a handler.
         obj = {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"name": name, "namespace": "default"},
-            "spec": {"nodeName": "node-1", "containers": [container]} | spec,
+            "spec": {"nodeName": "node-1", "containers": [container]} | brief | spec,
         }
         self.api.put("pods", obj)
 
     def pod(self, name: str) -> Any:
         return self.api.get("pods", name, "default")
 
-    def delete(self, name: str, grace_s: int = 5) -> None:
+    def delete(self, name: str, grace_s: int = 1) -> None:
         obj = self.pod(name)
         obj["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
         obj["metadata"]["deletionGracePeriodSeconds"] = grace_s

@@ -21,6 +21,7 @@ from patience import comes_true, seconds
 from cluster.kubelet.runtimes import host_mounts, records
 from cluster.kubelet.runtimes.base import Container, ContainerSpec, Mount, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import linux
+from cluster.kubelet.runtimes.interactive import StreamOptions
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import power_off, reap
 
@@ -157,16 +158,19 @@ def test_a_container_without_a_command_says_what_to_do(data_dir: str) -> None:
     in_test(test())
 
 
+POLITE = "trap 'exit 143' TERM; echo up; sleep 1000 & wait"
+
+
 def test_sigterm_reaches_the_program_and_kill_ends_what_ignores_it(
     data_dir: str, isolation: str
 ) -> None:
     async def test() -> None:
         runtime = await runtime_at(data_dir, isolation)
-        polite = spec(data_dir, "sleep", "1000", name="polite")
+        polite = spec(data_dir, "sh", "-c", POLITE, name="polite")
         deaf = spec(data_dir, "sh", "-c", "trap '' TERM; echo up; sleep 1000", name="deaf")
         for wanted in (polite, deaf):
             await runtime.run(wanted)
-        await comes_true(lambda: os.path.getsize(deaf.log_path) > 0)
+        await comes_true(lambda: len(log_lines(deaf)) == 2)
         for wanted in (polite, deaf):
             await runtime.signal(wanted.container_id)
         assert await runtime.wait(polite.container_id, 5)
@@ -216,7 +220,7 @@ def test_volumes_are_at_their_paths_and_writes_stay_in_the_container(
         wanted = spec(data_dir, "sh", "-c", program, mounts=mounts)
         ended = await run_to_end(runtime, wanted)
         texts = [line.split(" ", 3)[3] for line in log_lines(wanted)]
-        assert texts[:3] == ["value", "pod-1", "2"]
+        assert texts[:3] == ["value", "pod-1", "1"]
         assert "Read-only file system" in texts[3]
         assert ended.exit_code != 0
         assert not os.path.exists(marker)
@@ -245,7 +249,7 @@ def test_hooks_of_drivers_change_the_files_and_mounts_of_the_container_alone(
     on_machine = {"hookName": "createContainer", "path": sys.executable, "timeout": 60}
     on_machine["args"] = [sys.executable, "-c", HOOK, link]
     inside = {"hookName": "startContainer", "path": "/bin/sh"}
-    inside["args"] = ["sh", "-c", f"readlink /etc/{link} > /etc/{link}.read"]
+    inside["args"] = ["sh", "-c", f"readlink /etc/{link} > /dev/{link}.read"]
 
     async def test() -> None:
         runtime = await runtime_at(data_dir, "root")
@@ -253,7 +257,7 @@ def test_hooks_of_drivers_change_the_files_and_mounts_of_the_container_alone(
             runtime.isolation, runtime._own_users = "plain", await runtime._works("user")
             if not runtime._own_users:
                 pytest.skip("no user namespaces here")
-        program = f"cat /etc/{link}.read /proc/uptime"
+        program = f"cat /dev/{link}.read /proc/uptime"
         wanted = spec(
             data_dir, "sh", "-c", program, hooks=[inside, on_machine], read_only_root=True
         )
@@ -342,6 +346,19 @@ def test_a_command_that_was_cut_off_is_reaped_by_its_own_parent(
     in_test(test())
 
 
+def test_exec_reports_a_missing_program_and_accepts_a_long_command(data_dir: str) -> None:
+    async def test() -> None:
+        runtime = await runtime_at(data_dir, "plain")
+        name = (await runtime.run(spec(data_dir, "sleep", "1000"))).container_id
+        with pytest.raises(RuntimeFailure, match="executable file not found"):
+            await runtime.open(name, ["nosuch"], StreamOptions(stdout=True))
+        words = ["x" * 100_000] * 5
+        result = await runtime.exec(name, ["echo", *words], timeout_s=60, output_bytes_max=1 << 20)
+        assert result.output.decode().split() == words
+
+    in_test(test())
+
+
 KUBELET_THAT_HANGS = """
 import asyncio, sys
 sys.path.insert(0, sys.argv[1])
@@ -352,7 +369,7 @@ async def main():
     await runtime.start(lambda uid: None)
     runtime.isolation = sys.argv[3]
     await runtime.run(ContainerSpec("uid-1", "main", 0, "id-1",
-        ["sh", "-c", "echo first; sleep 0.7; echo second; exec sleep 1000"],
+        ["sh", "-c", "trap 'exit 143' TERM; sleep 0.7; echo second; sleep 1000 & wait"],
         {"PATH": "/usr/bin:/bin"}, sys.argv[2] + "/logs/0.log", hostname="a"))
     print("running", flush=True)
     await asyncio.sleep(1000)
@@ -397,6 +414,9 @@ def test_a_container_whose_shim_was_killed_is_reported_as_ended(
         assert await runtime.wait(wanted.container_id, 5)
         ended = runtime.containers("uid-1")[0]
         assert (ended.exit_code, ended.reason) == (137, "ContainerStatusUnknown")
+        init = records.init_of(records.folder_of(data_dir, "uid-1", "main", 0))
+        assert init is not None
+        assert not init.is_alive()
 
     in_test(test())
 

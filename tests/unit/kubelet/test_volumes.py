@@ -72,6 +72,29 @@ def test_sub_paths_are_made_inside_their_volume_and_none_leads_out(
             mount(manager, obj, subPath=bad)
 
 
+@needs_root
+def test_secrets_are_in_memory_until_the_pod_is_removed(manager: VolumeManager) -> None:
+    obj = pod({"name": "v", "secret": {"secretName": "s"}})
+    for value in ("YQ==", "Yg=="):
+        asyncio.run(manager.set_up(obj, {("secrets", "s"): {"data": {"key": value}}}))
+    source = mount(manager, obj).source
+    assert [kind for point, kind in host_mounts.mounts() if point == source] == ["tmpfs"]
+    assert Path(source, "key").read_text() == "b"
+    asyncio.run(manager.tear_down("u"))
+    assert os.listdir(source) == []
+
+
+def test_an_empty_dir_is_removed_however_deep_its_directories_are(
+    manager: VolumeManager, tmp_path: Path
+) -> None:
+    set_up(manager, pod({"name": "v", "emptyDir": {}}))
+    root = tmp_path / "pods/u/volumes/emptyDir/v"
+    for depth in range(1, 1500):
+        os.mkdir(str(root) + "/a" * depth)
+    asyncio.run(manager.tear_down("u"))
+    assert not root.exists()
+
+
 def test_sub_paths_are_as_accessible_as_their_volume(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
@@ -200,8 +223,14 @@ def test_what_an_earlier_kubelet_has_set_up_is_known_and_taken_down(tmp_path: Pa
     ],
 )
 def test_a_token_is_for_the_pods_own_user_and_group(
-    tmp_path: Path, user: int | None, group: int | None, mode: int, owners: tuple[int, int]
+    tmp_path: Path,
+    user: int | None,
+    group: int | None,
+    mode: int,
+    owners: tuple[int, int],
+    request: pytest.FixtureRequest,
 ) -> None:
+    request.addfinalizer(lambda: mounting.unmount(str(tmp_path)))
     token = {"path": "token", "expirationSeconds": 3600}
     volume = {"name": "v", "projected": {"sources": [{"serviceAccountToken": token}]}}
     obj = pod(volume, securityContext={"runAsUser": user, "fsGroup": group})

@@ -1,5 +1,6 @@
-"""Programs that the process runtime starts beside the kubelet: standard library only.
+"""Processes that the process runtime starts next to the kubelet. Standard library only.
 
-They run as `python -I -S -E`, so that one costs a few megabytes and starts in milliseconds, and
-so that they go on when the kubelet is killed. Nothing here may import the rest of the project.
+The `launcher` forks a `shim` for each container and a `session` for each exec. Both stay outside
+the container. They hand the OCI bundle to an executor: `builtin`, or `external` for runc and other
+OCI runtimes. The helpers outlive the kubelet, and must not import the rest of the project.
 """

@@ -1,117 +1,187 @@
-"""The last steps before a process becomes the container's program."""
+"""Applies `process` of `config.json` and executes the program, for the built-in executor.
+
+The same steps serve a container's first process and commands of exec.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
-import signal
-from typing import Any
+import resource
+import socket
+import stat
+import sys
+from collections.abc import Sequence
+from typing import NamedTuple, NoReturn
 
-from cluster.kubelet.runtimes.helpers import capabilities, linux, mapped_users, seccomp
+from cluster.kubelet.runtimes.helpers import (
+    capabilities,
+    linux,
+    mapped_users,
+    paths,
+    seccomp,
+    terminal,
+    users,
+)
+from cluster.kubelet.runtimes.helpers.bundle import SECCOMP_PROGRAM, Bundle, Json
 
 NOT_FOUND = "executable file not found"
 
 
-def close_inherited_files() -> None:
-    """Keep standard input and output only: uvloop's subprocesses inherit the kubelet's sockets."""
-    os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+class HostHandles(NamedTuple):
+    """What a process needs from the host after it has entered the container's root."""
+
+    cgroups: list[int]
+    user_namespace: int | None
+    proc: int
+    may_set_groups: bool
 
 
-def open_groups(spec: dict[str, Any]) -> list[int]:
-    """The container's control groups, to be joined by name of these files later: once a process
-    has its own view of the file system it does not see them any more."""
-    return [os.open(path, os.O_WRONLY) for path in (spec.get("cgroup") or {}).get("members", ())]
-
-
-def join_groups(groups: list[int]) -> None:
-    """As late as can be, so that what made the container does not count as its memory."""
-    for descriptor in groups:
-        os.write(descriptor, b"0")
-
-
-def program(command: list[str], spec: dict[str, Any], folder: str) -> None:
-    """Drop to the container's user and folder, then exec. Only returns by raising OSError."""
-    prefer_to_be_killed(spec)
-    _change_folder(spec, folder)
-    _reset_signals()
-    os.umask(0o022)
-    _give_up_privileges(spec)
-    try:
-        os.execvpe(command[0], command, spec["env"])
-    except FileNotFoundError:
-        where = "" if "/" in command[0] else " in $PATH"
-        message = f'exec: "{command[0]}": {NOT_FOUND}{where}'
-        raise FileNotFoundError(message) from None
-
-
-def prefer_to_be_killed(spec: dict[str, Any]) -> None:
-    """For when the whole machine runs out of memory."""
+def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
+    """Call this in the host's root. Children inherit the OOM score that is set here."""
     with (
-        contextlib.suppress(OSError),
+        contextlib.suppress(PermissionError),
         open("/proc/self/oom_score_adj", "w", encoding="utf-8") as file,
     ):
-        file.write(str(spec.get("oom_score_adj", 0)))  # less than before is only for root
+        file.write(str(bundle.config["process"]["oomScoreAdj"]))
+    cgroups = [os.open(path, os.O_WRONLY) for path in bundle.cgroup.get("members", ())]
+    proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY)
+    may_set_groups = os.geteuid() == 0 and paths.read_text(proc, "self/setgroups", 8) != "deny\n"
+    return HostHandles(cgroups, user_namespace, proc, may_set_groups)
 
 
-def _give_up_privileges(spec: dict[str, Any]) -> None:
-    """In this order: a filter needs privileges too, unless none can be gained any more."""
-    if profile := spec.get("app_armor"):
-        _confine(profile)
-    mapped_users.enter(spec)
-    if spec["isolation"] == "user":
-        _become_in_namespace(spec)
-    if spec["no_new_privileges"]:
-        linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
-    kept = spec.get("capabilities")
-    if kept is not None and capabilities.may_limit():
-        capabilities.limit_to(kept)
-    may_filter = os.geteuid() == 0 or spec["no_new_privileges"]
-    if spec.get("seccomp") == "RuntimeDefault" and may_filter:
-        seccomp.install(seccomp.packed(seccomp.default_filter(kept or ())))
-    elif program := spec.get("seccomp_program"):
-        seccomp.install(bytes.fromhex(program))
-    if spec["isolation"] != "user":
-        _change_user(spec)
+def seal() -> None:
+    """Protect this process and its children from the container, before entering it.
+
+    Only CAP_SYS_PTRACE gives access to a process that is not dumpable. Without importers, Python
+    cannot load a module from the container's files.
+    """
+    linux.prctl(linux.PR_SET_DUMPABLE, 0)
+    sys.meta_path.clear()
 
 
-def _confine(profile: str) -> None:
-    """By AppArmor, from the next program on. Raises OSError for a profile that is not loaded."""
+def take_streams(root: int, bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> int:
+    """Set up standard input and output. Return the master of a terminal, or -1.
+
+    The streams belong to the container's user, who can therefore open /dev/stdout.
+    """
+    owner = mapped_users.host_id(
+        bundle.config["linux"].get("uidMappings", ()), process["user"]["uid"]
+    )
+    if process["terminal"]:
+        master, slave = terminal.new(root) if bundle.is_isolated else os.openpty()
+        os.fchown(slave, owner, -1)
+        terminal.take(slave)
+        return master
+    for number, pipe in enumerate(pipes):
+        if pipe is not None:
+            os.fchown(pipe, owner, -1)
+        os.dup2(paths.open_null(root) if pipe is None else pipe, number)
+    return -1
+
+
+def program(bundle: Bundle, process: Json, host: HostHandles, report: socket.socket) -> NoReturn:
+    """Execute the program. `report` is closed by a successful exec. Raises OSError."""
+    env = dict(each.partition("=")[::2] for each in process["env"])
+    with paths.directory("/") as root:
+        if not env.get("HOME"):
+            env["HOME"] = users.home(root, process["user"]["uid"])
+    _change_directory(bundle, process["cwd"])
+    drop_privileges(bundle, process, host, report)
+    executable = _find_executable(process["args"][0], env.get("PATH", ""))
     try:
-        with open("/proc/self/attr/exec", "w", encoding="utf-8") as file:
-            file.write(f"exec {profile}")
+        os.execve(executable, process["args"], env)
+    except OSError as error:
+        raise OSError(f"exec {executable}: {os.strerror(error.errno or 0).lower()}") from None
+
+
+def _change_directory(bundle: Bundle, cwd: str) -> None:
+    try:
+        if not bundle.is_isolated:
+            os.chdir(cwd)
+            return
+        with paths.directory("/") as root, paths.resolve(root, cwd) as found:
+            os.fchdir(found.descriptor)
+    except OSError as error:
+        raise OSError(f'chdir to cwd ("{cwd}") failed: {error.strerror}') from None
+
+
+def drop_privileges(
+    bundle: Bundle, process: Json, host: HostHandles, report: socket.socket | None
+) -> None:
+    """Join the cgroups, close every handle of the host, and become the container's user."""
+    for limit in process["rlimits"]:
+        resource.setrlimit(getattr(resource, limit["type"]), (limit["soft"], limit["hard"]))
+    if profile := process.get("apparmorProfile"):
+        _confine(host.proc, profile)
+    # The cgroups are joined late, so that the setup is not charged to the container.
+    for descriptor in host.cgroups:
+        os.write(descriptor, b"0")
+    linux.new_session_keyring()
+    is_root = os.geteuid() == 0
+    if host.user_namespace is not None:
+        linux.enter_namespace(host.user_namespace)
+        seal()  # A change of credentials resets the flag.
+    # Even a close-on-exec descriptor could be reached through /proc/self/fd during the exec.
+    linux.close_files_except(*([report.fileno()] if report else []))
+    if process["noNewPrivileges"]:
+        linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+    code = bytes.fromhex(bundle.config["annotations"].get(SECCOMP_PROGRAM, ""))
+    # Without no_new_privs, installing a filter needs a capability that is about to be dropped.
+    if code and is_root and not process["noNewPrivileges"]:
+        seccomp.install(code)
+    if is_root:
+        _change_user(process, host.may_set_groups)
+    if code and process["noNewPrivileges"]:
+        seccomp.install(code)
+
+
+def _confine(proc: int, profile: str) -> None:
+    """Apply an AppArmor profile at the next exec."""
+    try:
+        descriptor = os.open("self/attr/exec", os.O_WRONLY, dir_fd=proc)
+        os.write(descriptor, f"exec {profile}".encode())
     except OSError as error:
         raise OSError(f"apparmor profile {profile}: {error.strerror}") from None
 
 
-def _become_in_namespace(spec: dict[str, Any]) -> None:
-    """There is one user outside, whatever its number is inside: root needs nothing."""
-    wanted = (spec["uid"] or 0, spec["gid"] or 0)
-    if wanted != (0, 0):
-        linux.new_user_namespace(*wanted)
+def _change_user(process: Json, may_set_groups: bool) -> None:
+    user, mask = process["user"], capabilities.mask_of(process["capabilities"]["bounding"])
+    capabilities.limit_bounding_set(mask)
+    linux.prctl(linux.PR_SET_KEEPCAPS, 1)
+    try:
+        if may_set_groups:
+            os.setgroups(user["additionalGids"])
+        os.setgid(user["gid"])
+        os.setuid(user["uid"])
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        raise OSError(
+            f"failed to run as user {user['uid']} and group {user['gid']}: the user namespace does "
+            "not map all of the container's IDs. A cluster without root needs `newuidmap` (Debian: "
+            "uidmap) and ranges in /etc/subuid and /etc/subgid"
+        ) from None
+    seal()
+    linux.set_capabilities(mask)
 
 
-def _change_user(spec: dict[str, Any]) -> None:
-    if spec["uid"] is None and spec["gid"] is None:
-        if spec["groups"] and os.geteuid() == 0:
-            os.setgroups(spec["groups"])
-        return
-    gid = spec["gid"] if spec["gid"] is not None else 0
-    os.setgroups(list(dict.fromkeys([gid, *spec["groups"]])))  # a program may change its gid
-    os.setgid(gid)
-    if spec["uid"] is not None:
-        os.setuid(spec["uid"])
+def _find_executable(name: str, search_path: str) -> str:
+    """Look a program up as runc does, with the same error messages."""
+    if "/" in name:
+        if problem := _why_not_executable(name):
+            raise OSError(f'exec: "{name}": {problem}')
+        return name
+    for directory in search_path.split(":"):
+        if not _why_not_executable(path := os.path.join(directory or ".", name)):
+            return path
+    raise OSError(f'exec: "{name}": {NOT_FOUND} in $PATH')
 
 
-def _change_folder(spec: dict[str, Any], folder: str) -> None:
-    if spec["isolation"] == "plain":
-        cwd = spec["cwd"] if os.path.isdir(spec["cwd"]) else os.path.join(folder, "cwd")
-    else:
-        cwd = spec["cwd"] or "/"
-    os.makedirs(cwd, exist_ok=True)
-    os.chdir(cwd)
-
-
-def _reset_signals() -> None:
-    for number in (signal.SIGPIPE, signal.SIGINT, signal.SIGTERM, signal.SIGCHLD):
-        signal.signal(number, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_SETMASK, [])
+def _why_not_executable(path: str) -> str:
+    try:
+        mode = os.stat(path).st_mode
+    except OSError as error:
+        return f"stat {path}: {os.strerror(error.errno or 0).lower()}"
+    return "" if stat.S_ISREG(mode) and mode & 0o111 else "permission denied"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import errno
 from collections.abc import Iterable
 
 from cluster.kubelet.runtimes.helpers import linux
@@ -39,23 +39,26 @@ def _names(texts: Iterable[str]) -> frozenset[str]:
     return frozenset(text.upper().removeprefix("CAP_") for text in texts)
 
 
-def limit_to(names: Iterable[str]) -> None:
-    """Of this process and all it starts: the bounding set. An exec by root then has only these."""
-    keep = set(names)
-    for number in range(_last() + 1):
-        name = NAMES[number] if number < len(NAMES) else ""
-        if name not in keep:
-            linux.prctl(linux.PR_CAPBSET_DROP, number)
+def mask_of(names: Iterable[str]) -> int:
+    """Convert names, with or without CAP_, to the kernel's bit mask."""
+    found = _names(names)
+    return sum(1 << number for number, name in enumerate(NAMES) if name in found)
 
 
-def _last() -> int:
-    """The highest one that this kernel knows."""
-    try:
-        with open("/proc/sys/kernel/cap_last_cap", encoding="utf-8") as file:
-            return int(file.read())
-    except OSError:
-        return len(NAMES) - 1
+def available() -> frozenset[str]:
+    """Return the bounding set of this process. A container cannot be given more."""
+    with open("/proc/self/status", encoding="utf-8") as file:
+        mask = next(int(line.split()[1], 16) for line in file if line.startswith("CapBnd:"))
+    return frozenset(name for number, name in enumerate(NAMES) if mask >> number & 1)
 
 
-def may_limit() -> bool:
-    return os.geteuid() == 0
+def limit_bounding_set(mask: int) -> None:
+    """Drop all other capabilities for this process and its descendants."""
+    for number in range(64):
+        if not mask >> number & 1:
+            try:
+                linux.prctl(linux.PR_CAPBSET_DROP, number)
+            except OSError as error:
+                if error.errno == errno.EINVAL:  # The kernel has no more capabilities.
+                    return
+                raise

@@ -1,133 +1,88 @@
-"""Runs the hooks of devices' drivers on a container that is being made, by OCI's rules.
-
-Most run on the machine's files, and find the container's root by a `config.json`. A process forked
-before the container has files of its own sees both: it gets the container's mounts and puts them
-below the container's folder, where only it sees them. What a hook mounts there is in the container,
-too, as the mounts are of one group meanwhile.
-"""
+"""Runs the OCI hooks of device drivers, for the built-in executor."""
 
 from __future__ import annotations
 
 import json
 import os
-import signal
 import socket
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+import subprocess
+from collections.abc import Callable, Sequence
 
 from cluster.kubelet.runtimes.helpers import linux
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, Json
 
-ON_MACHINE = ("prestart", "createRuntime", "createContainer")
-"""In this order."""
+ON_HOST = ("prestart", "createRuntime", "createContainer")
+"""These run in this order, before the pivot: they see the host's files and the mounted rootfs."""
 IN_CONTAINER = "startContainer"
-KINDS = (*ON_MACHINE, IN_CONTAINER)
-_SHARED = ("/", "/proc", "/dev", "/sys")
-_VERSION = "1.1.0"
+KINDS = (*ON_HOST, IN_CONTAINER)
 _ERROR_BYTES_MAX = 2048
 
-Hook = Mapping[str, Any]
-"""`hookName`, `path`, `args` (with the program's name), `env`, `timeout` in seconds."""
+
+class Runner:
+    """A child process that waits to run the host's hooks, if the bundle has any."""
+
+    def __init__(self, bundle: Bundle) -> None:
+        self._pid = 0
+        if not (listed := _listed(bundle, ON_HOST)):
+            return
+        self._link, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._pid = os.fork()
+        if self._pid == 0:
+            try:
+                linux.close_files_except(theirs.fileno())
+                container_pid = int(theirs.recv(16))
+                for hook in listed:
+                    _run(hook, _state(bundle, "creating", container_pid))
+            except BaseException as failure:
+                theirs.send(str(failure).encode()[:_ERROR_BYTES_MAX])
+            finally:
+                os._exit(0)
+        theirs.close()
+
+    def run(self, container_pid: int) -> None:
+        """Raises OSError if a hook fails."""
+        if not self._pid:
+            return
+        self._link.send(str(container_pid).encode())
+        error = self._link.recv(_ERROR_BYTES_MAX)
+        os.waitpid(self._pid, 0)
+        if error:
+            raise OSError(error.decode(errors="replace"))
 
 
-def prepare(folder: str, spec: dict[str, Any]) -> Callable[[], None]:
-    """Call this while the process still has the machine's files; call the answer once the
-    container's are complete and may be written. It raises OSError if a hook fails."""
-    hooks: Sequence[Hook] = spec.get("hooks") or ()
-    if not hooks:
-        return lambda: None
-    import subprocess  # noqa: F401 - here, as each container would pay for it, and the container's
-    # own files do not have it
-
-    signal.set_wakeup_fd(-1)  # those who end here are not the shim's
-    pid = int(os.readlink("/proc/self"))
-    state = {"ociVersion": _VERSION, "id": spec["id"], "status": "creating"}
-    state |= {"pid": pid, "bundle": os.path.join(folder, "bundle")}
-    ours, theirs = socket.socketpair()
-    helper = os.fork()
-    if helper == 0:
-        ours.close()
-        _helper(theirs, spec, hooks, state)
-    theirs.close()
-
-    def run() -> None:
-        _show_root(ours)
-        os.waitpid(helper, 0)
-        _run_all(hooks, [IN_CONTAINER], {**state, "status": "created"})
-
-    return run
+def run_in_container(bundle: Bundle, drop_privileges: Callable[[], None]) -> None:
+    """Run the `startContainer` hooks. They are programs of the image, so they get no privileges."""
+    for hook in _listed(bundle, [IN_CONTAINER]):
+        _run(hook, _state(bundle, "created", os.getpid()), drop_privileges)
 
 
-def _show_root(link: socket.socket) -> None:
-    """To the helper, until it has run its hooks. Raises OSError with what it says."""
-    for path in _SHARED:
-        linux.mount("", path, flags=linux.MS_SHARED)
-    tree = linux.clone_mount("/")
-    socket.send_fds(link, [b"r"], [tree])
-    os.close(tree)
-    error = link.recv(_ERROR_BYTES_MAX)
-    link.close()
-    for path in _SHARED:
-        linux.mount("", path, flags=linux.MS_PRIVATE)
-    if error:
-        raise OSError(error.decode(errors="replace"))
+def _listed(bundle: Bundle, kinds: Sequence[str]) -> list[Json]:
+    hooks = bundle.config["hooks"]
+    return [hook | {"kind": kind} for kind in kinds for hook in hooks.get(kind, ())]
 
 
-def _helper(
-    link: socket.socket, spec: dict[str, Any], hooks: Sequence[Hook], state: dict[str, Any]
-) -> None:
-    """Never returns."""
-    try:
-        linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-        _, trees, _, _ = socket.recv_fds(link, 1, 1)
-        if trees:  # else the container could not be made
-            _make_bundle(trees[0], spec, state["bundle"])
-            _run_all(hooks, ON_MACHINE, state)
-    except BaseException as failure:
-        link.send(str(failure).encode()[:_ERROR_BYTES_MAX])
-    finally:
-        os._exit(0)
+def _state(bundle: Bundle, status: str, pid: int) -> Json:
+    state = {"ociVersion": bundle.config["ociVersion"], "id": bundle.record["id"]}
+    return state | {"status": status, "pid": pid, "bundle": bundle.folder}
 
 
-def _make_bundle(tree: int, spec: dict[str, Any], bundle: str) -> None:
-    linux.unshare(linux.CLONE_NEWNS)
-    linux.mount("", "/", flags=linux.MS_REC | linux.MS_PRIVATE)
-    root = os.path.join(bundle, "rootfs")
-    os.makedirs(root)
-    linux.attach_mount(tree, root)
-    process = {"args": spec["command"], "cwd": spec["cwd"] or "/"}
-    process["env"] = [f"{name}={value}" for name, value in spec["env"].items()]
-    config = {"ociVersion": _VERSION, "root": {"path": root}, "process": process}
-    with open(os.path.join(bundle, "config.json"), "w", encoding="utf-8") as file:
-        json.dump(config | {"hostname": spec["hostname"]}, file)
-
-
-def _run_all(hooks: Sequence[Hook], kinds: Sequence[str], state: dict[str, Any]) -> None:
-    for kind in kinds:
-        for hook in hooks:
-            if hook["hookName"] == kind:
-                _run(hook, state)
-
-
-def _run(hook: Hook, state: dict[str, Any]) -> None:
-    """With the container's state at its input. Raises OSError unless it ends well, in time."""
-    import subprocess
-
-    what = f"{hook['hookName']} hook {hook['path']}"
-    env = dict(text.partition("=")[::2] for text in hook.get("env") or ())
+def _run(hook: Json, state: Json, before: Callable[[], None] | None = None) -> None:
+    what = f"{hook['kind']} hook {hook['path']}"
     try:
         done = subprocess.run(
             hook.get("args") or [hook["path"]],
             executable=hook["path"],
-            env=env,
+            env=dict(text.partition("=")[::2] for text in hook.get("env") or ()),
             input=json.dumps(state).encode(),
             capture_output=True,
             timeout=hook.get("timeout") or None,
             check=False,
+            preexec_fn=before,
         )
     except subprocess.TimeoutExpired:
         raise OSError(f"{what} has not ended after {hook['timeout']} s") from None
-    except OSError as error:
+    except (OSError, subprocess.SubprocessError) as error:
         raise OSError(f"{what}: {error}") from None
     if done.returncode:
-        told = (done.stderr or done.stdout).decode(errors="replace").strip()[-1000:]
-        raise OSError(f"{what}: exit status {done.returncode}: {told}")
+        output = (done.stderr or done.stdout).decode(errors="replace").strip()[-1000:]
+        raise OSError(f"{what}: exit status {done.returncode}: {output}")

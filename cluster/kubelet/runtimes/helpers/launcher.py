@@ -1,54 +1,106 @@
-"""Starts the shims of a node's containers: a process that forks instead of a Python for each.
+"""Forks the shims and exec sessions of a node, so that none of them has to start Python.
 
-Standard input is a Unix socket of packets (SOCK_SEQPACKET): a container's folder, with a descriptor
-for the answer (see `shim.start`). Ends with the socket, which is the kubelet's.
+Standard input is a SOCK_SEQPACKET socket of the kubelet. A packet has a container's directory and
+a socket for the response. For exec it also has a file with the request. The launcher exits when the
+kubelet closes its socket.
 """
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import os
 import signal
 import socket
-import traceback
+import sys
 
-from cluster.kubelet.runtimes.helpers import become, shim
+from cluster.kubelet.runtimes.helpers import linux, session, shim
 
 _CONTROL = 0
 _PATH_SIZE_BYTES = 8192
+_PROTECTED = "RAYKUBE_READ_ONLY_EXECUTABLE"
 
 
 def main() -> None:
-    become.close_inherited_files()
+    linux.close_files_except()  # Subprocesses of uvloop inherit the kubelet's sockets.
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    if _PROTECTED not in os.environ:
+        _restart_from_read_only_mount()
+    _reset_signals()
+    os.umask(0o022)
+    os.chdir("/")
     control = socket.socket(fileno=_CONTROL)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # shims leave a record of how they ended
-    gc.freeze()  # a collection in a child would copy every page that it looks at
+    gc.freeze()  # A collection in a child would copy every page that it visits.
     while True:
-        folder, answers, _, _ = socket.recv_fds(control, _PATH_SIZE_BYTES, 1)
+        folder, descriptors, _, _ = socket.recv_fds(control, _PATH_SIZE_BYTES, 2)
         if not folder:
             os._exit(0)
-        _launch(os.fsdecode(folder), answers[0])
-        for descriptor in answers:
+        try:
+            if os.fork() == 0:
+                _serve(os.fsdecode(folder), descriptors)
+        except OSError as error:
+            os.write(descriptors[0], f"failed to fork a helper process: {error}".encode())
+        for descriptor in descriptors:
             os.close(descriptor)
 
 
-def _launch(folder: str, answer: int) -> None:
-    os.set_inheritable(answer, False)
-    try:
-        spec = shim.read_spec(folder)
-        if spec["isolation"] != "user":
-            shim.start(folder, spec, answer)
-        elif os.fork() == 0:
-            _launch_apart(folder, spec, answer)
-    except Exception:
-        os.write(answer, traceback.format_exc().encode())
+def _reset_signals() -> None:
+    """Containers would inherit ignored and blocked signals. Children are reaped automatically."""
+    for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD}:
+        signal.signal(number, signal.SIG_DFL)
+    # A handler, unlike SIG_IGN, is reset by exec.
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):
+        signal.signal(number, lambda *_: None)
+    signal.pthread_sigmask(signal.SIG_SETMASK, [])
 
 
-def _launch_apart(folder: str, spec: shim.Spec, answer: int) -> None:
-    """In a child, for nobody leaves a user namespace again: never returns."""
+def _serve(folder: str, descriptors: list[int]) -> None:
+    """Become a shim or a session. Never returns."""
     try:
-        shim.start(folder, spec, answer)
-    except BaseException:
-        os.write(answer, traceback.format_exc().encode())
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)
+        response = socket.socket(fileno=descriptors[0])
+        os.setsid()
+        os.dup2(1, _CONTROL)  # Standard output is /dev/null.
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
+        if descriptors[1:]:
+            session.run(folder, response, descriptors[1])
+        else:
+            shim.run(folder, response)
+    except BaseException as failure:
+        with contextlib.suppress(OSError):
+            response.send((str(failure) or repr(failure)).encode(errors="replace")[:4096])
     finally:
         os._exit(0)
+
+
+def _restart_from_read_only_mount() -> None:
+    """Execute Python again through a read-only mount. Returns only where that is impossible.
+
+    A container whose command is /proc/self/exe gets the helper's executable, and root in the
+    container could then modify that file of the host (CVE-2019-5736).
+    """
+    executable = os.readlink("/proc/self/exe")
+    ours, theirs = socket.socketpair()
+    child = os.fork()
+    if child == 0:
+        try:
+            ours.close()
+            if os.geteuid() != 0:
+                linux.new_user_namespace(0, 0)
+            linux.unshare(linux.CLONE_NEWNS)
+            linux.mount("", "/", flags=linux.MS_REC | linux.MS_SLAVE)
+            linux.mount(executable, executable, flags=linux.MS_BIND)
+            linux.add_mount_flags(os.open(executable, os.O_PATH), linux.MS_RDONLY)
+            theirs.send(b"r")
+            theirs.recv(1)  # The dynamic loader needs the mount's path to find libraries.
+        finally:
+            os._exit(0)
+    theirs.close()
+    if ours.recv(1):
+        ours.set_inheritable(True)
+        environment = {**os.environ, _PROTECTED: "1"}
+        with contextlib.suppress(OSError):
+            os.execve(f"/proc/{child}/root{executable}", sys.orig_argv, environment)
+    ours.close()

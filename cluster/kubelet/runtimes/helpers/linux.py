@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import ctypes
+import fcntl
 import os
+from collections.abc import Iterable
 
 CLONE_NEWNS = 0x00020000
 CLONE_NEWUTS = 0x04000000
@@ -16,15 +18,20 @@ MS_REMOUNT, MS_BIND, MS_REC = 0x20, 0x1000, 0x4000
 MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MNT_DETACH = 2
 _OPEN_TREE, _MOVE_MOUNT = 428, 429  # the same on every architecture
-_OPEN_TREE_CLONE, _AT_RECURSIVE, _MOVE_FROM_EMPTY_PATH = 1, 0x8000, 4
+_OPEN_TREE_CLONE, _AT_RECURSIVE, _MOVE_EMPTY_PATHS = 1, 0x8000, 0x44
 _FSOPEN, _FSCONFIG, _FSMOUNT, _FSCONFIG_CMD_CREATE = 430, 431, 432, 6
+_FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING = 0, 1
 _AT_FDCWD = -100
+_NS_GET_USERNS = 0xB701
+_CAPABILITY_VERSION = 0x20080522
+_KEYCTL_JOIN_SESSION_KEYRING = 1
 _MOUNT_SETATTR = 442
 _ATTR_IDMAP, _AT_EMPTY_PATH = 0x100000, 0x1000
 ATTR_RDONLY, ATTR_NODEV = 1, 4
 """For `restrict`."""
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
 PR_CAPBSET_DROP, PR_SET_SECUREBITS = 24, 28
+PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 4, 8
 SECBIT_NO_SETUID_FIXUP = 4
 """Capabilities stay when a user id changes."""
 
@@ -66,6 +73,18 @@ def setns(path: str) -> None:
         os.close(descriptor)
 
 
+def enter_owner_of(path: str) -> None:
+    """Enter the user namespace that owns a namespace, unless this process is already in it."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    owner = fcntl.ioctl(descriptor, _NS_GET_USERNS)
+    try:
+        if not os.path.samestat(os.fstat(owner), os.stat("/proc/self/ns/user")):
+            enter_namespace(owner)
+    finally:
+        os.close(owner)
+        os.close(descriptor)
+
+
 def enter_namespace(descriptor: int, name: str = "user") -> None:
     _check(_libc.setns(descriptor, 0), f"setns {name}")
 
@@ -86,8 +105,13 @@ def unmount(target: str, flags: int = 0) -> None:
     _check(_libc.umount2(os.fsencode(target), flags), f"unmount {target}")
 
 
+def path_of(descriptor: int) -> str:
+    """Name an open file for system calls that only take paths. The host's /proc must be visible."""
+    return f"/proc/self/fd/{descriptor}"
+
+
 def clone_mount(source: str) -> int:
-    """A bind mount of `source`, with all below it, that is nowhere yet: a descriptor."""
+    """Return a detached bind mount of `source` and all mounts below it."""
     flags = _OPEN_TREE_CLONE | os.O_CLOEXEC | _AT_RECURSIVE
     found: int = _libc.syscall(
         ctypes.c_long(_OPEN_TREE), _AT_FDCWD, os.fsencode(source), ctypes.c_uint(flags)
@@ -96,40 +120,48 @@ def clone_mount(source: str) -> int:
     return found
 
 
-def new_mount(kind: str) -> int:
-    """A file system as a mount that is nowhere yet: no programs, devices, set-user-id there."""
+def new_mount(kind: str, flags: int = 0, options: Iterable[str] = ()) -> int:
+    """Return a detached mount of a new file system. `flags`: MS_RDONLY to MS_NOEXEC."""
     context: int = _libc.syscall(ctypes.c_long(_FSOPEN), os.fsencode(kind), ctypes.c_uint(1))
     _check(0 if context >= 0 else -1, f"fsopen {kind}")
     try:
+        for option in (f"source={kind}", *options):
+            key, has_value, value = os.fsencode(option).partition(b"=")
+            command = _FSCONFIG_SET_STRING if has_value else _FSCONFIG_SET_FLAG
+            result = _libc.syscall(
+                ctypes.c_long(_FSCONFIG), context, command, key, value or None, 0
+            )
+            _check(result, f"fsconfig {kind} {option}")
         create = ctypes.c_uint(_FSCONFIG_CMD_CREATE)
         result = _libc.syscall(ctypes.c_long(_FSCONFIG), context, create, None, None, 0)
         _check(result, f"fsconfig {kind}")
-        flags = ctypes.c_uint(1), ctypes.c_uint(MS_NOSUID | MS_NODEV | MS_NOEXEC)
-        found: int = _libc.syscall(ctypes.c_long(_FSMOUNT), context, *flags)
+        found: int = _libc.syscall(ctypes.c_long(_FSMOUNT), context, 1, ctypes.c_uint(flags))
         _check(0 if found >= 0 else -1, f"fsmount {kind}")
     finally:
         os.close(context)
     return found
 
 
-def attach_mount(descriptor: int, target: str) -> None:
-    """Put what `clone_mount` gave at its place, and close it."""
-    result = _libc.syscall(
-        ctypes.c_long(_MOVE_MOUNT), descriptor, b"", _AT_FDCWD, os.fsencode(target),
-        ctypes.c_uint(_MOVE_FROM_EMPTY_PATH),
-    )  # fmt: skip
-    _check(result, f"move_mount {target}")
-    os.close(descriptor)
+def attach_mount(tree: int, target: int) -> None:
+    """Attach a detached mount at an open file or directory. `tree` then refers to the new mount."""
+    flags = ctypes.c_uint(_MOVE_EMPTY_PATHS)
+    _check(_libc.syscall(ctypes.c_long(_MOVE_MOUNT), tree, b"", target, b"", flags), "move_mount")
 
 
-def restrict(target: str, attribute: int) -> None:
-    """A mount and all below it (Linux 5.12)."""
+def add_mount_flags(tree: int, flags: int) -> None:
+    """Add MS_RDONLY, MS_NOSUID, MS_NODEV or MS_NOEXEC to one attached mount."""
+    flags |= os.fstatvfs(tree).f_flag & (MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC)
+    mount("", path_of(tree), flags=MS_BIND | MS_REMOUNT | flags)
+
+
+def restrict(tree: int, attribute: int) -> None:
+    """Add an attribute to a mount and all mounts below it (Linux 5.12)."""
     attributes = (ctypes.c_uint64 * 4)(attribute, 0, 0, 0)
     result = _libc.syscall(
-        ctypes.c_long(_MOUNT_SETATTR), _AT_FDCWD, os.fsencode(target),
-        ctypes.c_uint(_AT_RECURSIVE), attributes, ctypes.c_size_t(32),
+        ctypes.c_long(_MOUNT_SETATTR), tree, b"",
+        ctypes.c_uint(_AT_RECURSIVE | _AT_EMPTY_PATH), attributes, ctypes.c_size_t(32),
     )  # fmt: skip
-    _check(result, f"mount_setattr {target}")
+    _check(result, "mount_setattr")
 
 
 def map_owners(tree: int, users: int) -> None:
@@ -166,6 +198,37 @@ def prctl(option: int, value: int, second: int = 0) -> None:
     _check(_libc.prctl(option, *values, zero, zero), "prctl")
 
 
+def set_capabilities(mask: int) -> None:
+    """Set the effective and permitted capabilities, and clear the inheritable ones."""
+    header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION, 0)
+    low, high = mask & 0xFFFFFFFF, mask >> 32
+    _check(_libc.capset(header, (ctypes.c_uint32 * 6)(low, low, 0, high, high, 0)), "capset")
+
+
+def new_session_keyring() -> None:
+    """Stop sharing the kubelet's keys. Kernels without keyrings have nothing to share."""
+    number = {"x86_64": 250, "aarch64": 219}[os.uname().machine]
+    _libc.syscall(ctypes.c_long(number), _KEYCTL_JOIN_SESSION_KEYRING, None)
+
+
+def rename_process(title: str) -> None:
+    """Replace the command line and the name that `ps` shows for this process."""
+    with open("/proc/self/stat", "rb") as file:
+        start, end = map(int, file.read().rpartition(b")")[2].split()[45:47])
+    ctypes.memmove(start, title.encode().ljust(end - start, b"\0"), end - start)
+    with open("/proc/self/comm", "w", encoding="utf-8") as file:
+        file.write(os.path.basename(title))
+
+
+def close_files_except(*kept: int) -> None:
+    """Close all descriptors above standard error, apart from `kept`."""
+    low = 3
+    for descriptor in sorted(kept):
+        os.closerange(low, descriptor)
+        low = max(low, descriptor + 1)
+    os.closerange(low, os.sysconf("SC_OPEN_MAX"))
+
+
 def start_ticks(pid: int) -> int:
     """Start time of a process in clock ticks since boot (field 22 of stat); OSError if gone.
 
@@ -187,20 +250,6 @@ def children(pid: int) -> list[int]:
             return [int(text) for text in file.read().split()]
     except FileNotFoundError:
         return _children_by_scan(pid) if os.path.exists(f"/proc/{pid}") else []
-
-
-def own_children() -> list[int]:
-    """This process's children by the numbers that it knows them by: it may be in a pid namespace
-    of its own while /proc is the host's."""
-    found = []
-    for pid in children(int(os.readlink("/proc/self"))):
-        try:
-            with open(f"/proc/{pid}/status", encoding="utf-8") as file:
-                line = next(line for line in file if line.startswith("NSpid:"))
-            found.append(int(line.split()[-1]))
-        except (FileNotFoundError, ProcessLookupError, StopIteration):
-            continue
-    return found
 
 
 def _children_by_scan(parent: int) -> list[int]:

@@ -1,24 +1,26 @@
-"""User namespaces of pods: root in the container is nobody in particular on the machine.
+"""User namespaces of containers.
 
-Image and volumes keep the owners that they have on disk, by mounts that translate. The container is
-made by the machine's root, who has no number inside, and so in the name of the container's root.
-Only the program itself, and commands that are run beside it, enter the namespace.
+With `hostUsers: false`, root in the container is an unprivileged user of the host. ID-mapped mounts
+let the image and the volumes keep their owners on disk. The host's root sets the container up, and
+only the container's own processes enter the namespace.
 """
 
 from __future__ import annotations
 
 import os
 import socket
-from typing import Any
+from collections.abc import Mapping, Sequence
 
 from cluster.kubelet.runtimes.helpers import linux
 
 LENGTH = 65_536
 
+Mappings = Sequence[Mapping[str, int]]
+"""`uidMappings` or `gidMappings` of the OCI format."""
 
-def make(first: int) -> int:
-    """A namespace whose root is this user of the machine: a descriptor. The machine's /proc must be
-    in sight. Raises OSError."""
+
+def make(uids: Mappings, gids: Mappings) -> int:
+    """Create a user namespace and return a descriptor for it. Raises OSError."""
     ours, theirs = socket.socketpair()
     child = os.fork()
     if child == 0:
@@ -26,23 +28,23 @@ def make(first: int) -> int:
         _hold(theirs)
     theirs.close()
     try:
-        told = ours.recv(64).decode()
-        if not told.isdecimal():
-            raise OSError(f"the pod's user namespace: {told}")
-        for name in ("uid_map", "gid_map"):
-            with open(f"/proc/{told}/{name}", "w", encoding="utf-8") as file:
-                file.write(f"0 {first} {LENGTH}")
-        return os.open(f"/proc/{told}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
+        if error := ours.recv(256).decode().strip():
+            raise OSError(f"failed to create the container's user namespace: {error}")
+        for name, mappings in (("uid_map", uids), ("gid_map", gids)):
+            lines = [f"{each['containerID']} {each['hostID']} {each['size']}" for each in mappings]
+            with open(f"/proc/{child}/{name}", "w", encoding="utf-8") as file:
+                file.write("\n".join(lines))
+        return os.open(f"/proc/{child}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
     finally:
         ours.close()
         os.waitpid(child, 0)
 
 
 def _hold(link: socket.socket) -> None:
-    """The first process of the namespace, until the other side has a descriptor. Never returns."""
+    """Keep a new namespace alive until the parent has opened it. Never returns."""
     try:
         linux.unshare(linux.CLONE_NEWUSER)
-        link.send(os.readlink("/proc/self").encode())
+        link.send(b" ")
         link.recv(1)
     except OSError as error:
         link.send(str(error).encode())
@@ -50,19 +52,15 @@ def _hold(link: socket.socket) -> None:
         os._exit(0)
 
 
-def act_as(first: int) -> None:
-    """Make files as this user of the machine, with all rights."""
-    linux.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP)
-    linux.set_file_owner(first, first)
+def host_id(mappings: Mappings, container_id: int) -> int:
+    """Translate an ID of the container. An unmapped ID is returned unchanged."""
+    for each in mappings:
+        if 0 <= container_id - each["containerID"] < each["size"]:
+            return each["hostID"] + container_id - each["containerID"]
+    return container_id
 
 
-def enter(spec: dict[str, Any]) -> None:
-    """As its root, if the container has a namespace: `user_namespace` is its descriptor."""
-    if not spec.get("first_user"):
-        return
-    linux.prctl(linux.PR_SET_SECUREBITS, 0)
-    linux.set_file_owner(0, 0)
-    linux.enter_namespace(spec["user_namespace"])
-    os.setgroups([])
-    os.setgid(0)
-    os.setuid(0)
+def create_files_as(owner: int) -> None:
+    """Let new files belong to this user and group of the host, and keep all capabilities."""
+    linux.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP if owner else 0)
+    linux.set_file_owner(owner, owner)

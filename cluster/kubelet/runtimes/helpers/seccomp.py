@@ -7,9 +7,11 @@ effect: what reaches beyond a container. What a capability allows there is allow
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import struct
 from collections.abc import Iterable
+from typing import Any
 
 from cluster.kubelet.runtimes.helpers import linux
 
@@ -17,6 +19,10 @@ _ARCHITECTURES = {"x86_64": (0xC000003E, 0), "aarch64": (0xC00000B7, 1)}
 """The kernel's number, and the column below."""
 _OF_32_BITS = {"x86_64": (0x40000003, 2), "aarch64": (0x40000028, 3)}
 """Programs of the machine's older kind, which have numbers of their own."""
+_OCI_ARCHITECTURES = {
+    "x86_64": ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
+    "aarch64": ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
+}
 _X32 = 0x40000000
 _REFUSED = {
     # name: numbers on x86_64, aarch64, i386 and arm, -1 where there is none; the key is the
@@ -104,6 +110,35 @@ def default_filter(capabilities: Iterable[str], machine: str = "") -> list[Instr
         *first,
         *_rules(have, its_column),
     ]
+
+
+def default_profile(capabilities: Iterable[str], machine: str = "") -> dict[str, Any]:
+    """Describe `default_filter` in the OCI format, for runtimes that compile it themselves."""
+    have = set(capabilities)
+    names = [name for needed, calls in _REFUSED.items() if needed not in have for name in calls]
+    rules: list[dict[str, Any]] = [{"names": sorted(names), "action": "SCMP_ACT_ERRNO"}]
+    if "SYS_ADMIN" not in have:
+        rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS})
+        rules += [_masked("clone", bit, bit) for bit in _bits(_CLONE_NEW)]
+    # The format cannot say "none of these values". The harmless bits aside, an allowed
+    # personality has all bits equal, so a set bit followed by a clear bit identifies the others.
+    harmless = _PERSONALITIES[-2]
+    others = _bits(_PERSONALITIES[-1] & ~harmless)
+    followers = [*others[1:], others[0]]
+    rules += [_masked("personality", a | b, a) for a, b in zip(others, followers, strict=True)]
+    rules += [_masked("personality", others[0] | bit, others[0]) for bit in _bits(harmless)]
+    architectures = _OCI_ARCHITECTURES[machine or os.uname().machine]
+    return {"defaultAction": "SCMP_ACT_ALLOW", "architectures": architectures, "syscalls": rules}
+
+
+def _bits(mask: int) -> list[int]:
+    return [1 << number for number in range(32) if mask >> number & 1]
+
+
+def _masked(call: str, mask: int, value: int) -> dict[str, Any]:
+    """Refuse a call whose first argument has `value` in the bits of `mask`."""
+    argument = {"index": 0, "value": mask, "valueTwo": value, "op": "SCMP_CMP_MASKED_EQ"}
+    return {"names": [call], "action": "SCMP_ACT_ERRNO", "args": [argument]}
 
 
 def _rules(have: set[str], column: int, *, has_x32: bool = False) -> list[Instruction]:

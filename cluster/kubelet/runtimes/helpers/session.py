@@ -1,11 +1,9 @@
-"""Run a command inside a running container, its streams in the kubelet's hands.
+"""Runs one command in a container, for exec, probes and hooks. The session itself stays outside.
 
-Standard input is a Unix socket. The kubelet sends what to do, a length (4 bytes) and JSON: `folder`
-of the container, `command`, and which streams are `wanted`; it may take its time. The answer is
-JSON with `error`, and with it the kubelet's ends of the streams: the master of a terminal, or pipes
-for those of stdin, stdout and stderr that are wanted. Exits with the command's code (128 + number
-for a signal). When the socket is closed the client is gone, or the kubelet: the command is
-killed, with everything in its session.
+The request is JSON: `command`, the names of the `streams` to connect, `tty`, and `merge` to send
+standard error to standard output. The first response is STARTED with the kubelet's ends of the
+streams, or an error text. The second is the exit code. When the kubelet closes its socket, the
+command is killed with everything in its session.
 """
 
 from __future__ import annotations
@@ -18,149 +16,62 @@ import select
 import signal
 import socket
 import time
-from typing import Any
 
-from cluster.kubelet.runtimes.helpers import become, enter, linux, terminal, users
+from cluster.kubelet.runtimes.helpers import builtin, bundle, external, streams
 
-_CONTROL = 0
+STARTED = b"\0"
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
 
 
-def main() -> None:
-    become.close_inherited_files()
-    control = socket.socket(fileno=os.dup(_CONTROL))
-    order = _order(control)
-    if order is None:
-        return
-    proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)  # the host's: ours goes with the mounts
-    try:
-        spec, groups = enter.enter(order["folder"])
-        session = _Session(order["folder"], spec, groups, order["wanted"], order["command"])
-        ends = session.start()
-    except OSError as error:
-        control.send(json.dumps({"error": str(error)}).encode())
-        os._exit(enter.CANNOT_START)
-    socket.send_fds(control, [b'{"error": ""}'], ends)
+def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
+    """Raises OSError if the command cannot be started."""
+    with os.fdopen(request_file, "rb") as file:
+        request = json.load(file)
+    container = bundle.load(folder)
+    process = container.config["process"] | {"args": request["command"], "terminal": request["tty"]}
+    pipes = streams.Pipes(() if request["tty"] else request["streams"])
+    for descriptor in pipes.ours.values():
+        with contextlib.suppress(OSError):  # The user's limit for all pipes may be reached.
+            fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    if request["merge"]:
+        pipes.theirs[2] = pipes.theirs[1]
+    proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)  # The executor may change our root.
+    executor = external if container.record.get("executor") else builtin
+    pid, master, _ = executor.execute(container, process, pipes.theirs)
+    pipes.close_theirs()
+    ends = list(pipes.ours.values()) if master is None else [master]
+    with contextlib.suppress(OSError):  # If the kubelet is gone, the command is killed below.
+        socket.send_fds(kubelet, [STARTED], ends)
     for descriptor in ends:
         os.close(descriptor)
-    os._exit(session.wait(control.fileno(), proc))  # there is nothing to tidy up
+    exited = os.pidfd_open(pid)
+    if exited not in select.select([exited, kubelet.fileno()], [], [])[0]:
+        _kill(pid, exited, proc, has_terminal=master is not None)
+    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    kubelet.send(str(code if code >= 0 else 128 - code).encode())
 
 
-def _order(control: socket.socket) -> dict[str, Any] | None:
-    """What to do; None if there is nothing any more."""
-    head = _receive(control, 4)
-    if head is None:
-        return None
-    data = _receive(control, int.from_bytes(head, "big"))
-    return None if data is None else json.loads(data)
-
-
-def _receive(control: socket.socket, size: int) -> bytes | None:
-    data = b""
-    while len(data) < size:
-        piece = control.recv(size - len(data))
-        if not piece:
-            return None
-        data += piece
-    return data
-
-
-class _Session:
-    def __init__(
-        self,
-        folder: str,
-        spec: dict[str, Any],
-        groups: list[int],
-        wanted: dict[str, bool],
-        command: list[str],
-    ) -> None:
-        self._folder, self._spec, self._wanted, self._command = folder, spec, wanted, command
-        self._groups = groups
-        self._pid = 0
-
-    def start(self) -> list[int]:
-        """The kubelet's ends. Raises OSError if the command cannot be run."""
-        ours, theirs = self._terminal() if self._wanted["tty"] else self._pipes()
-        report, report_write = os.pipe()
-        self._pid = os.fork()
-        if self._pid == 0:
-            self._become(theirs, report_write)
-        for descriptor in {report_write, *theirs}:
-            os.close(descriptor)
-        error = os.read(report, 4096)
-        os.close(report)
-        if error:
-            os.waitpid(self._pid, 0)
-            raise OSError(error.decode(errors="replace"))
-        return ours
-
-    def _terminal(self) -> tuple[list[int], list[int]]:
-        master, slave = terminal.new(users.terminal_owner(self._spec))
-        return [master], [slave]
-
-    def _pipes(self) -> tuple[list[int], list[int]]:
-        """Streams that are not wanted are /dev/null."""
-        ours, theirs = [], []
-        for number, name in enumerate(("stdin", "stdout", "stderr")):
-            if not self._wanted[name]:
-                theirs.append(os.open("/dev/null", os.O_RDWR))
-                continue
-            read, write = os.pipe()
-            with contextlib.suppress(OSError):  # beyond what this user's pipes may hold in all
-                fcntl.fcntl(write, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
-            ours.append(read if number else write)
-            theirs.append(write if number else read)
-        return ours, theirs
-
-    def _become(self, streams: list[int], report: int) -> None:
-        """In the child: never returns. `report` is closed by exec, which means success."""
-        try:
-            os.setsid()
-            linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-            if self._wanted["tty"]:
-                terminal.take(streams[0])
-            else:
-                for number, descriptor in enumerate(streams):
-                    os.dup2(descriptor, number)
-            become.join_groups(self._groups)
-            become.program(self._command, self._spec, self._folder)
-        except BaseException as failure:
-            os.write(report, str(failure).encode()[:4096])
-        finally:
-            os._exit(enter.CANNOT_START)
-
-    def wait(self, control: int, proc: int) -> int:
-        """The exit code."""
-        ended = os.pidfd_open(self._pid)
-        poll = select.poll()
-        poll.register(ended, select.POLLIN)
-        poll.register(control, select.POLLIN)
-        ready = {descriptor for descriptor, _ in poll.poll()}
-        if ended not in ready:
-            self._end(ended, proc)
-        code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
-        return code if code >= 0 else 128 - code
-
-    def _end(self, ended: int, proc: int) -> None:
-        """Hang up first where there is a terminal: a shell or an editor may tidy up."""
-        if self._wanted["tty"]:
+def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:
+    """Kill the command's session. A shell or an editor first gets SIGHUP, to clean up."""
+    if has_terminal:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(pid, signal.SIGHUP)
+        select.select([exited], [], [], _HANG_UP_S)
+    os.kill(pid, signal.SIGKILL)
+    for _ in range(_ROUNDS):
+        members = _members(proc, pid)
+        for member in members:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(self._pid, signal.SIGHUP)
-            select.select([ended], [], [], _HANG_UP_S)
-        for _ in range(_ROUNDS):
-            members = _members(proc, self._pid)
-            for pid in members:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            if not members:
-                return
-            time.sleep(0.005)
+                os.kill(member, signal.SIGKILL)
+        if not members:
+            return
+        time.sleep(0.005)
 
 
 def _members(proc: int, session: int) -> list[int]:
-    """The living processes of a session, by the numbers of the host."""
+    """List the host PIDs of the running processes in a session."""
     found = []
     for name in filter(str.isdigit, os.listdir(proc)):
         with contextlib.suppress(OSError):
@@ -172,7 +83,3 @@ def _members(proc: int, session: int) -> list[int]:
             if int(sid) == session and state not in (b"Z", b"X"):
                 found.append(int(name))
     return found
-
-
-if __name__ == "__main__":
-    main()

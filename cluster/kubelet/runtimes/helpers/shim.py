@@ -1,11 +1,9 @@
-"""One small process per container: owns it, copies its output, records its end.
+"""One process per container: starts it, copies its output, and records its exit.
 
-`start` forks it into a session of its own and writes `process.json` (pid and start time) before
-anything runs. The shim is pid 1 of the container's pid namespace where there is one, so a SIGKILL
-of it ends everything inside; elsewhere, and in the namespace of another container, it is the
-subreaper of the tree. It forwards stop signals to the container's first process; KILL_NOW makes it
-kill that process but still record the end. The streams are its own as well, so that a kubelet may
-come and go: who attaches connects to it.
+The shim stays outside the container, as the parent of the container's first process. It writes
+`process.json` before anything runs, then `init.json` and `exit.json`. SIGTERM makes it send the
+container's stop signal, and KILL_NOW makes it send SIGKILL. The shim owns the streams, so a kubelet
+can restart without losing output. Clients attach through its socket.
 """
 
 from __future__ import annotations
@@ -24,36 +22,25 @@ from typing import Any, NamedTuple
 
 from cluster.kubelet.runtimes.helpers import (
     attachments,
-    become,
+    builtin,
+    bundle,
     crilog,
-    filesystem,
-    hooks,
+    external,
     linux,
-    mapped_users,
-    namespaces,
+    rootfs,
     streams,
     terminal,
-    users,
 )
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, Started
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
 KILL_NOW = signal.SIGRTMIN + 1
-_FORWARDED = (
-    signal.SIGTERM,
-    signal.SIGINT,
-    signal.SIGHUP,
-    signal.SIGQUIT,
-    signal.SIGUSR1,
-    signal.SIGUSR2,
-)
+_START_ERROR_CODE = 128
 _DRAIN_TIMEOUT_S = 2.0
 _READ_SIZE_BYTES = 65536
 _STEP_MS = 500.0
 _FLUSH_TIMEOUT_S = 30.0
-
-
-Spec = dict[str, Any]
-"""What `spec.json` holds: see `process.ProcessRuntime._record`."""
+_KILL_ROUNDS = 200
 
 
 def write_json(path: str, value: Any) -> None:
@@ -63,91 +50,62 @@ def write_json(path: str, value: Any) -> None:
     os.replace(path + ".new", path)
 
 
-def read_spec(folder: str) -> Spec:
-    with open(os.path.join(folder, "spec.json"), encoding="utf-8") as file:
-        spec: Spec = json.load(file)
-        return spec
+def run(folder: str, kubelet: socket.socket) -> None:
+    """Run a container until it exits. `kubelet` is closed when the container has started.
 
-
-def start(folder: str, spec: Spec, answer: int) -> None:
-    """Fork the shim, record it, let it begin.
-
-    `answer` is written to if the program cannot be started, and closed by all once it runs.
+    Raises OSError if the container cannot be started, after recording that as its exit.
     """
-    go_read, go_write = os.pipe()
-    pid, error = _fork(spec)
-    if pid == 0:
-        os.close(go_write)
-        _shim_process(folder, spec, go_read, answer, error)
-    os.close(go_read)
+    container = bundle.load(folder)
+    write_json(os.path.join(folder, "process.json"), _identity(os.getpid()))
     try:
-        write_json(os.path.join(folder, "process.json"), _identity(pid))
-        os.write(go_write, b"g")
-    finally:
-        os.close(go_write)
-
-
-def _fork(spec: Spec) -> tuple[int, str]:
-    """As `os.fork`, and why the child is not in the pid namespace that it should be in."""
-    error = "" if spec["isolation"] == "plain" else _choose_pid_namespace(spec)
-    pid = -1
-    try:
-        pid = os.fork()
-        return pid, error
-    finally:
-        if pid and spec["isolation"] == "root":
-            linux.setns("/proc/self/ns/pid")  # for the next fork: this process's own again
+        shim = _Shim(container)
+        shim.start()
+    except Exception as failure:
+        _kill_children()
+        external.delete(folder, container.record)
+        record = {"exit_code": _START_ERROR_CODE, "signal": 0, "finished_at": time.time()}
+        cause = {"reason": "StartError", "message": str(failure)}
+        write_json(os.path.join(folder, "exit.json"), {**record, **cause})
+        raise
+    kubelet.close()
+    shim.supervise()
 
 
 def _identity(pid: int) -> dict[str, Any]:
     return {"pid": pid, "start_ticks": linux.start_ticks(pid), "started_at": time.time()}
 
 
-def _choose_pid_namespace(spec: dict[str, Any]) -> str:
-    """For the next fork: a new one, that of the container in the folder `join`, or the host's.
-
-    Errors are told by the shim, so that there is one path for them.
-    """
-    other = spec.get("join") or ""
+def _create(container: Bundle, pipes: streams.Pipes, shim: socket.socket) -> None:
+    """Mount the bundle and call its executor, in a child of the shim. Never returns."""
     try:
-        if spec.get("host_pid"):
-            return ""
-        if other:
-            with open(os.path.join(other, "process.json"), encoding="utf-8") as file:
-                linux.setns(f"/proc/{json.load(file)['pid']}/ns/pid")
-        elif spec["isolation"] == "user":
-            linux.new_user_namespace(0, 0, linux.CLONE_NEWPID)
-        else:
-            linux.unshare(linux.CLONE_NEWPID)
-    except OSError as error:
-        return str(error)
-    return ""
-
-
-def _shim_process(folder: str, spec: dict[str, Any], go: int, report: int, error: str) -> None:
-    """Never returns. Without the launcher's word (it was killed) nothing is started."""
-    code = 1
-    try:
-        os.setsid()
-        if os.read(go, 1):
-            _detach_output()
-            if error:
-                raise OSError(errno.EPERM, error)
-            _Shim(folder, spec).run(report)
-            code = 0
+        signal.set_wakeup_fd(-1)
+        for number in (signal.SIGCHLD, signal.SIGTERM, KILL_NOW):
+            signal.signal(number, signal.SIG_DFL)
+        linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
+        if container.is_isolated:
+            rootfs.prepare(container)
+        executor = external if container.record["executor"] else builtin
+        pid, master, mounts = executor.start(container, pipes.theirs)
+        files = (master, mounts)
+        socket.send_fds(shim, [b"\0%d" % pid], [each for each in files if each is not None])
     except BaseException as failure:
-        with contextlib.suppress(OSError):
-            os.write(report, f"cannot create the container: {failure}".encode())
+        shim.send(str(failure).encode(errors="replace")[:4096])
     finally:
-        os._exit(code)
+        os._exit(0)
 
 
-def _detach_output() -> None:
-    null = os.open("/dev/null", os.O_RDWR)
-    for descriptor in (0, 1, 2):
-        os.dup2(null, descriptor)
-    os.close(null)
-    os.chdir("/")
+def _kill_children() -> None:
+    """Kill and reap all descendants. As a subreaper, the shim inherits the orphans."""
+    while rest := linux.children(os.getpid()):
+        _kill(rest)
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(-1, 0)
+
+
+def _kill(pids: list[int]) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
 
 class _Output(NamedTuple):
@@ -158,43 +116,60 @@ class _Output(NamedTuple):
 
 
 class _Shim:
-    def __init__(self, folder: str, spec: dict[str, Any]) -> None:
-        self._folder = folder
-        self._spec = spec
-        self._namespaced = spec["isolation"] != "plain"
-        elsewhere = spec.get("join") or spec.get("host_pid")
-        self._is_init = self._namespaced and not elsewhere
-        self._log = crilog.LogFile(spec["log"], spec["log_size_bytes_max"], spec["log_files_max"])
+    def __init__(self, container: Bundle) -> None:
+        self._container, self._record = container, container.record
+        limits = self._record["log_size_bytes_max"], self._record["log_files_max"]
+        self._log = crilog.LogFile(self._record["log"], *limits)
         self._outputs: dict[int, _Output] = {}
-        self._child = 0
+        self._creator = 0
+        self._init = 0
+        self._signals: list[int] = []
+        self._mounts: int | None = None
         self._status: int | None = None
         self._poller = Poller()
         self._throttled = False
 
-    def run(self, report: int) -> None:
-        become.prefer_to_be_killed(self._spec)  # monitoring reads it at the process ID 1
+    def start(self) -> None:
         self._keep_image()
-        wake = self._watch_signals()
-        ours, theirs = socket.socketpair()
-        self._child = os.fork()
-        if self._child == 0:
-            ours.close()
-            self._container_process(report, theirs)
-        theirs.close()
-        self._kills = self._open_kills()
-        if self._namespaced:
-            filesystem.keep_only([self._folder, os.path.dirname(self._spec["log"])])
-        self._take_streams(ours)
-        os.close(report)  # only now: who sees the container run may attach to it
-        self._copy_until_exit(wake)
+        self._wake = self._watch_signals()
+        names = ("stdout", "stderr", *(("stdin",) if self._record["stdin"] else ()))
+        pipes = streams.Pipes(() if self._container.config["process"]["terminal"] else names)
+        self._init, self._master, self._mounts = self._wait_for_creator(pipes)
+        write_json(os.path.join(self._container.folder, "init.json"), _identity(self._init))
+        self._take_streams(pipes.ours)
+
+    def supervise(self) -> None:
+        self._copy_until_exit()
+        out_of_memory = self._memory_ran_out()
         self._kill_rest()
         self._drain()
         self._attachments.close()
-        self._record_exit()
+        external.delete(self._container.folder, self._record)
+        self._record_exit(out_of_memory)
+
+    def _wait_for_creator(self, pipes: streams.Pipes) -> Started:
+        ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._creator = os.fork()
+        if self._creator == 0:
+            _create(self._container, pipes, theirs)
+        theirs.close()
+        pipes.close_theirs()
+        os.waitpid(self._creator, 0)
+        self._creator = 0
+        with ours:
+            ours.setblocking(False)
+            try:
+                message, descriptors, _, _ = socket.recv_fds(ours, 4096, 2)
+            except BlockingIOError:
+                message = b""
+        if not message.startswith(b"\0"):
+            raise OSError(message.decode(errors="replace") or "killed while it was being created")
+        mounts = descriptors.pop() if self._container.is_tracked_by_mounts else None
+        return Started(int(message[1:]), descriptors[0] if descriptors else None, mounts)
 
     def _keep_image(self) -> None:
-        """For as long as this process lives nobody may remove what the container runs on."""
-        if lock := self._spec.get("image_lock"):
+        """Lock the image, so that it is not removed while the container runs."""
+        if lock := self._record.get("image_lock"):
             self._image = os.open(lock, os.O_RDONLY | os.O_CLOEXEC)
             fcntl.flock(self._image, fcntl.LOCK_SH)
 
@@ -203,62 +178,38 @@ class _Shim:
         os.set_blocking(wake_write, False)
         os.set_blocking(wake, False)
         signal.set_wakeup_fd(wake_write, warn_on_full_buffer=False)
+        stop = self._record.get("stop_signal") or signal.SIGTERM
         signal.signal(signal.SIGCHLD, lambda *_: None)
-        signal.signal(KILL_NOW, lambda *_: self._signal_child(signal.SIGKILL))
-        for number in _FORWARDED:
-            signal.signal(number, lambda got, _frame: self._signal_child(got))
-        stop = self._spec.get("stop_signal") or signal.SIGTERM
-        signal.signal(signal.SIGTERM, lambda *_: self._signal_child(stop))
-        if not self._is_init:
-            linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
+        signal.signal(KILL_NOW, lambda *_: self._request_signal(signal.SIGKILL))
+        signal.signal(signal.SIGTERM, lambda *_: self._request_signal(stop))
         return wake
 
-    def _signal_child(self, number: int) -> None:
-        if self._child and self._status is None:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self._child, number)
+    def _request_signal(self, number: int) -> None:
+        """Queue a signal for the main loop. SIGKILL also interrupts a start that hangs."""
+        if number not in self._signals:
+            self._signals.append(number)
+        if number == signal.SIGKILL and self._creator:
+            _kill([self._creator])
 
-    def _container_process(self, report: int, shim: socket.socket) -> None:
-        """In the child: never returns. `report` is closed by exec, which means success.
+    def _send_signals(self) -> None:
+        while self._signals and self._status is None:
+            number = self._signals.pop(0)
+            is_sent = self._record["executor"] and external.send_signal(self._container, number)
+            if not is_sent:
+                os.kill(self._init, number)
 
-        The streams are made here: a terminal has to be one of the container's own /dev.
-        """
-        try:
-            os.setsid()
-            linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-            made = hooks.prepare(self._folder, self._spec)
-            groups = become.open_groups(self._spec)
-            user = os.open(os.path.join(self._folder, "user.json"), os.O_WRONLY | os.O_CREAT)
-            namespaces.enter_network(self._spec)
-            if first := self._spec.get("first_user"):
-                self._spec["user_namespace"] = mapped_users.make(first)
-            if self._namespaced:
-                namespaces.enter_ipc(self._spec)
-                filesystem.enter_own_root(self._folder, self._spec, made)
-                users.resolve(self._spec)
-            else:
-                filesystem.link_mounts(self._folder, self._spec)
-            os.write(user, json.dumps(users.initial(self._spec)).encode())
-            streams.give(self._spec, shim)
-            become.join_groups(groups)
-            become.program(self._spec["command"], self._spec, self._folder)
-        except BaseException as failure:
-            os.write(report, str(failure).encode())
-        finally:
-            os._exit(128)
-
-    def _take_streams(self, child: socket.socket) -> None:
-        """Nothing comes if the container could not be made; its end is recorded all the same."""
-        found = streams.take(child)
-        stdin, self._master = None, found.get("tty")
-        if "stdin" in found:
-            once = bool(self._spec.get("stdin_once")) and self._master is None
-            stdin = attachments.StandardInput(self._poller, found["stdin"], once)
+    def _take_streams(self, ends: dict[str, int]) -> None:
+        if self._master is not None:
+            ends = {"stdin": os.dup(self._master), "stdout": os.dup(self._master)}
+        stdin = None
+        if "stdin" in ends:
+            once = self._record["stdin_once"] and self._master is None
+            stdin = attachments.StandardInput(self._poller, ends["stdin"], once)
         for name, kind in (("stdout", attachments.STDOUT), ("stderr", attachments.STDERR)):
-            if name in found:
-                stream = crilog.Stream(name, self._log)
-                self._outputs[found[name]] = _Output(kind, stream)
-        self._attachments = attachments.Attachments(self._poller, self._folder, stdin, self._resize)
+            if name in ends:
+                self._outputs[ends[name]] = _Output(kind, crilog.Stream(name, self._log))
+        folder = self._container.folder
+        self._attachments = attachments.Attachments(self._poller, folder, stdin, self._resize)
         self._watch_outputs()
 
     def _resize(self, columns: int, rows: int) -> None:
@@ -282,18 +233,19 @@ class _Shim:
         else:
             self._watch_outputs()
 
-    def _copy_until_exit(self, wake: int) -> None:
+    def _copy_until_exit(self) -> None:
         def woken(_events: int) -> None:
             with contextlib.suppress(BlockingIOError):
-                os.read(wake, 4096)
+                os.read(self._wake, 4096)
+            self._send_signals()
             self._reap()
 
-        self._poller.watch(wake, select.POLLIN, woken)
+        self._poller.watch(self._wake, select.POLLIN, woken)
         self._reap()
         while self._status is None:
             self._poller.run_once(_STEP_MS if self._attachments.timed else None)
             self._throttle()
-        self._poller.unwatch(wake)
+        self._poller.unwatch(self._wake)
 
     def _copy(self, descriptor: int, _events: int = 0) -> None:
         try:
@@ -319,21 +271,33 @@ class _Shim:
                 pid, status = os.waitpid(-1, os.WNOHANG)
                 if pid == 0:
                     return
-                if pid == self._child:
+                if pid == self._init:
                     self._status = status
 
     def _kill_rest(self) -> None:
-        """The container is over with its first process: nothing of it goes on."""
-        if self._is_init:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(-1, signal.SIGKILL)
-            return
-        while rest := linux.own_children():
-            for pid in rest:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            with contextlib.suppress(ChildProcessError):
-                os.waitpid(-1, 0)
+        """Kill the container's other processes.
+
+        The kernel does that only if the container has a PID namespace of its own.
+        """
+        _kill_children()
+        for _ in range(_KILL_ROUNDS):
+            if not (rest := self._members()):
+                return
+            _kill(rest)
+            time.sleep(0.005)
+
+    def _members(self) -> list[int]:
+        """List the processes in the container's cgroup, or else in its mount namespace."""
+        found: list[int] = []
+        for path in self._container.cgroup.get("members", ())[:1]:
+            with contextlib.suppress(OSError), open(path, "rb") as file:
+                found += map(int, file.read().split())
+        if self._mounts is not None:
+            for name in filter(str.isdigit, os.listdir("/proc")):
+                with contextlib.suppress(OSError):
+                    if os.path.samestat(os.stat(f"/proc/{name}/ns/mnt"), os.fstat(self._mounts)):
+                        found.append(int(name))
+        return [pid for pid in found if pid > 0]
 
     def _drain(self) -> None:
         """The rest of the output, also to those attached: within limits of time."""
@@ -351,7 +315,7 @@ class _Shim:
             self._poller.run_once(_STEP_MS)
             self._attachments.drop_silent()
 
-    def _record_exit(self) -> None:
+    def _record_exit(self, out_of_memory: bool) -> None:
         assert self._status is not None
         code = os.waitstatus_to_exitcode(self._status)
         record: dict[str, Any] = {
@@ -360,21 +324,15 @@ class _Shim:
             "finished_at": time.time(),
             "lost_log_bytes": self._log.lost_bytes,
         }
-        if code != 0 and self._memory_ran_out():
+        if code != 0 and out_of_memory:
             record["reason"] = "OOMKilled"
-        write_json(os.path.join(self._folder, "exit.json"), record)
-
-    def _open_kills(self) -> int | None:
-        """Where the container's control group counts what the kernel killed."""
-        path = (self._spec.get("cgroup") or {}).get("kills")
-        return os.open(path, os.O_RDONLY) if path else None
+        write_json(os.path.join(self._container.folder, "exit.json"), record)
 
     def _memory_ran_out(self) -> bool:
-        """Whether the kernel killed anything of this container for its memory limit."""
-        if self._kills is None:
-            return False
+        """Check whether the kernel has killed a process of the container for lack of memory."""
         try:
-            pairs = (line.split() for line in os.pread(self._kills, 4096, 0).decode().splitlines())
-            return any(name == "oom_kill" and int(count) > 0 for name, count in pairs)
-        except OSError:  # somebody removed the group
+            with open(self._container.cgroup.get("kills", ""), encoding="utf-8") as file:
+                pairs = [line.split() for line in file]
+        except OSError:
             return False
+        return any(name == "oom_kill" and int(count) > 0 for name, count in pairs)

@@ -7,13 +7,17 @@ import os
 import struct
 import termios
 
+from cluster.kubelet.runtimes.helpers import paths
 
-def new(uid: int | None) -> tuple[int, int]:
-    """(master, slave); the slave belongs to the user whose processes will open it by name."""
-    master, slave = os.openpty()
-    if uid is not None:
-        os.fchown(slave, uid, -1)
-    return master, slave
+_TIOCSPTLCK, _TIOCGPTPEER = 0x40045431, 0x5441
+
+
+def new(root: int) -> tuple[int, int]:
+    """Open (master, slave) in the container's devpts. The slave is never looked up by name."""
+    with paths.resolve(root, "/dev/pts/ptmx") as found:
+        master = paths.reopen(root, found, os.O_RDWR)
+    fcntl.ioctl(master, _TIOCSPTLCK, struct.pack("i", 0))
+    return master, fcntl.ioctl(master, _TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
 
 
 def take(slave: int) -> None:

@@ -1,58 +1,48 @@
-"""Who a container's program runs as, by the passwd and group files of its image.
+"""Resolves a container's user with the passwd and group files of its image.
 
-The rules are those of runc: numbers need no entry, names do; the home folder is the entry's.
+The rules are those of containerd and runc: a name needs an entry, and a number does not.
 """
 
 from __future__ import annotations
 
-import os
-import stat
-from typing import Any
+from collections.abc import Sequence
+
+from cluster.kubelet.runtimes.helpers import paths
 
 _SIZE_BYTES_MAX = 1 << 20
 _ID_MAX = 2**31 - 1
 
-
-def terminal_owner(spec: dict[str, Any]) -> int | None:
-    """On the machine. None: it belongs to the right one as it is."""
-    if spec["isolation"] == "user":
-        return None
-    first: int = spec.get("first_user") or 0
-    return first + (spec["uid"] or 0) if first else spec["uid"]
+Entries = list[list[str]]
 
 
-def resolve(spec: dict[str, Any]) -> None:
-    """Fill in `uid`, `gid`, `groups` and HOME of a container that has an image.
+def resolve(
+    root: int, image_user: str, uid: int | None, gid: int | None, *, strict_groups: bool
+) -> tuple[int, int, list[int]]:
+    """Return uid, gid and the groups from the image. `uid` and `gid` are the pod's overrides.
 
-    To be called inside its root. Raises OSError for names that the image does not know.
+    Raises OSError for a name that the image does not define.
     """
-    if not spec.get("root"):
-        return
-    user, _, group = ("" if spec["uid"] is not None else spec.get("user") or "").partition(":")
-    entry = _entry("/etc/passwd", user or str(spec["uid"] or 0), 7)
-    uid = _number(user) if spec["uid"] is None else spec["uid"]
+    user, _, group = ("" if uid is not None else image_user).partition(":")
+    entry = _entry(_entries(root, "/etc/passwd", 7), user or str(uid or 0))
+    groups = _entries(root, "/etc/group", 4)
+    uid = _number(user) if uid is None else uid
     if uid is None:
         if entry is None:
             raise OSError(f"unable to find user {user}: no matching entries in passwd file")
         uid = int(entry[2])
-    gid = spec["gid"] if spec["gid"] is not None else _group(group, entry)
-    alone = group or spec.get("strict_groups")
-    names = _groups_of(entry[0]) if entry is not None and not alone else []
-    spec |= {"uid": uid, "gid": gid, "groups": list(dict.fromkeys([*names, *spec["groups"]]))}
-    spec["env"].setdefault("HOME", (entry[5] if entry else "") or "/")
+    gid = _group(group, entry, groups) if gid is None else gid
+    if entry is None or group or strict_groups:
+        return uid, gid, []
+    return uid, gid, [int(line[2]) for line in groups if entry[0] in line[3].split(",")]
 
 
-def initial(spec: dict[str, Any]) -> dict[str, Any]:
-    """Whom the first process will run as, for the container's status."""
-    uid = os.getuid() if spec["uid"] is None else spec["uid"]
-    gid = os.getgid() if spec["gid"] is None else spec["gid"]
-    may_choose = os.geteuid() == 0 and spec["isolation"] != "user"
-    groups = spec["groups"] if may_choose else []
-    return {"uid": uid, "gid": gid, "groups": list(dict.fromkeys([gid, *groups]))}
+def home(root: int, uid: int) -> str:
+    entry = _entry(_entries(root, "/etc/passwd", 7), str(uid))
+    return (entry[5] if entry else "") or "/"
 
 
 def _number(text: str) -> int | None:
-    """Of a user given as a number; nobody in particular is root."""
+    """Parse a numeric user or group. An empty string means root."""
     if not text:
         return 0
     if not text.isdecimal():
@@ -62,10 +52,10 @@ def _number(text: str) -> int | None:
     return int(text)
 
 
-def _group(name: str, entry: list[str] | None) -> int:
+def _group(name: str, user: Sequence[str] | None, groups: Entries) -> int:
     if not name:
-        return int(entry[3]) if entry is not None else 0
-    found = _entry("/etc/group", name, 4)
+        return int(user[3]) if user is not None else 0
+    found = _entry(groups, name)
     if found is not None:
         return int(found[2])
     number = _number(name)
@@ -74,30 +64,18 @@ def _group(name: str, entry: list[str] | None) -> int:
     return number
 
 
-def _groups_of(user: str) -> list[int]:
-    return [int(line[2]) for line in _lines("/etc/group", 4) if user in line[3].split(",")]
+def _entry(entries: Entries, key: str) -> list[str] | None:
+    """Look an entry up by name, then by number."""
+    return next((line for column in (0, 2) for line in entries if line[column] == key), None)
 
 
-def _entry(path: str, wanted: str, fields: int) -> list[str] | None:
-    """By name, else by number."""
-    lines = _lines(path, fields)
-    by_number = [line for line in lines if line[2] == wanted]
-    return next((line for line in lines if line[0] == wanted), by_number[0] if by_number else None)
+def _entries(root: int, path: str, fields: int) -> Entries:
+    """Parse the well-formed lines of a passwd or group file."""
+    lines = [line.split(":") for line in paths.read_text(root, path, _SIZE_BYTES_MAX).splitlines()]
+    return [line for line in lines if len(line) >= fields and _has_ids(line, fields)]
 
 
-def _lines(path: str, fields: int) -> list[list[str]]:
-    """What an image has there need not be a file, nor be well formed."""
-    try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-    except OSError:
-        return []
-    with os.fdopen(descriptor, "rb") as file:
-        regular = stat.S_ISREG(os.fstat(descriptor).st_mode)
-        text = file.read(_SIZE_BYTES_MAX).decode(errors="replace") if regular else ""
-    lines = [line.split(":") for line in text.splitlines()]
-    return [line for line in lines if len(line) >= fields and _are_numbers(line, fields)]
-
-
-def _are_numbers(line: list[str], fields: int) -> bool:
-    """Users have two, groups one."""
-    return all(value.isdecimal() and int(value) <= _ID_MAX for value in line[2 : fields // 2 + 1])
+def _has_ids(line: list[str], fields: int) -> bool:
+    """Check the numeric columns: passwd has two, and group has one."""
+    ids = line[2 : fields // 2 + 1]
+    return all(each.isdecimal() and len(each) <= 10 and int(each) <= _ID_MAX for each in ids)

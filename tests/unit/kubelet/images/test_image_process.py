@@ -109,7 +109,7 @@ def test_a_container_sees_its_image_and_nothing_of_the_host(
     found = lines_of(data_dir, images, "sh", "-c", script + "; busybox grep -c / /proc/mounts")
     assert found[:-4][:7] == ["bin", "data", "dev", "etc", "home", "proc", "sys"]
     assert found[7:9] == ["tmp", "pod-1"]
-    assert int(found[9]) == 2, "the process after its supervisor in a pid namespace of its own"
+    assert int(found[9]) == 1
     assert int(found[10]) <= 5
     assert len(found) == 12
 

@@ -1,0 +1,199 @@
+"""Writes a container's bundle: collects the facts that `oci_config` needs from image and host.
+
+Blocking: call it in a thread.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+import stat
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import cache
+
+from cluster.kubelet.cgroups.tree import Tree
+from cluster.kubelet.images.local import Prepared
+from cluster.kubelet.runtimes import image_process, isolation, oci_config, records, seccomp_profiles
+from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
+from cluster.kubelet.runtimes.helpers import bundle, capabilities, linux, paths, users
+from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
+
+_FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
+
+
+def write(
+    folder: str,
+    spec: ContainerSpec,
+    image: Prepared | None,
+    placement: Placement,
+    record: Json,
+    data_dir: str,
+) -> None:
+    """Replace the directory with a new bundle. `record` is the runtime's part of `spec.json`.
+
+    Raises RuntimeFailure.
+    """
+    from_image = image_process.of(spec, image)
+    identity = {"uid": spec.uid, "gid": spec.gid, "groups": spec.groups}
+    program = _program(from_image | identity | {"strict_groups": spec.strict_groups})
+    if placement.isolation == "plain":
+        cwd = program.cwd if os.path.isdir(program.cwd) else os.path.join(folder, "cwd")
+        env = {**program.env, "RAYKUBE_MOUNTS": os.path.join(folder, "mounts")}
+        program = replace(program, cwd=cwd, env=env)
+        if os.geteuid() != 0:
+            program = replace(program, uid=os.geteuid(), gid=os.getegid())
+    if placement.isolation == "user" or os.geteuid() != 0:
+        program = replace(program, groups=[program.gid])
+    security = oci_config.security_of(spec, isolation.capabilities_of(spec))
+    process = oci_config.process(program, _limits(), security)
+    staged = {at: each for at, each in enumerate(spec.mounts) if _is_staged(each, placement)}
+    volumes = [
+        _volume(each, os.path.join(folder, f"staged/{at}") if at in staged else each.source)
+        for at, each in enumerate(spec.mounts)
+    ]
+    config = oci_config.build(spec, process, volumes, placement)
+    seccomp_profiles.add(config, spec, placement.isolation, data_dir)
+    if record["is_pause"]:
+        config["annotations"][bundle.PAUSE] = "true"
+    kept = ("root", "image_lock", "image_id", "stop_signal")
+    record = record | {key: from_image[key] for key in kept if key in from_image}
+    record |= {
+        "pod_uid": spec.pod_uid,
+        "name": spec.name,
+        "attempt": spec.attempt,
+        "id": spec.container_id,
+        "isolation": placement.isolation,
+        "first_user": placement.first_user,
+        "staged": [each.__dict__ | {"at": f"staged/{at}"} for at, each in staged.items()],
+        "stdin": spec.stdin,
+        "stdin_once": spec.stdin_once,
+        "log": spec.log_path,
+    }
+    records.remove_tree(folder)
+    os.makedirs(os.path.join(folder, "cwd" if placement.isolation == "plain" else bundle.ROOTFS))
+    os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
+    user = {"uid": program.uid, "gid": program.gid, "groups": program.groups}
+    for name, content in (("config.json", config), ("user.json", user), ("spec.json", record)):
+        write_json(os.path.join(folder, name), content)
+
+
+def _program(given: Json) -> Program:
+    """Resolve the user. `given` has the keys of `image_process.of` and the pod's identity."""
+    uid, gid, groups = given["uid"] or 0, given["gid"] or 0, list[int]()
+    if given.get("root"):
+        try:
+            with paths.directory(given["root"]) as root:
+                strict = bool(given.get("strict_groups"))
+                overrides = given["uid"], given["gid"]
+                uid, gid, groups = users.resolve(
+                    root, given["user"], *overrides, strict_groups=strict
+                )
+        except OSError as error:
+            raise RuntimeFailure("CreateContainerError", str(error)) from None
+    # The primary group is also a supplementary one, so a setgid program cannot drop it.
+    groups = list(dict.fromkeys([gid, *groups, *given["groups"]]))
+    return Program(given["command"], given["env"], given["cwd"], uid, gid, groups)
+
+
+@cache
+def _limits() -> Limits:
+    available = capabilities.available()
+    with open("/proc/self/oom_score_adj", encoding="utf-8") as file:
+        own_score = int(file.read())
+    may_lower = "SYS_RESOURCE" in available and os.geteuid() == 0 and isolation.has_all_users()
+    return Limits(
+        capabilities=available,
+        oom_score_adj_min=-1000 if may_lower else own_score,
+        open_files=resource.getrlimit(resource.RLIMIT_NOFILE),
+    )
+
+
+def _is_staged(mount: Mount, placement: Placement) -> bool:
+    """Check whether `helpers.rootfs` must prepare the mount before the executor uses it."""
+    needs_work = mount.propagation != "None" or bool(placement.first_user)
+    return needs_work and placement.isolation != "plain"
+
+
+def _volume(mount: Mount, source: str) -> Volume:
+    if mount.recursive == "IfPossible" and isolation.kernel_version() < (5, 12):
+        mount = replace(mount, recursive="")
+    try:
+        host_flags = os.statvfs(mount.source).f_flag
+        devices = list(_device_rules(mount))
+    except OSError:  # The executor reports a missing source, with the mount point.
+        return Volume(mount, source)
+    return Volume(mount, source, [name for name in _FLAGS if host_flags & _FLAGS[name]], devices)
+
+
+def _device_rules(mount: Mount) -> Iterator[Json]:
+    """Allow the device that a volume is, or the devices in a directory of the host's /dev."""
+    names = [mount.source]
+    if f"{mount.source}/".startswith("/dev/") and not mount.source.startswith("/dev/shm"):
+        for directory, children, files in os.walk(mount.source):
+            children[:] = [child for child in children if child != "shm"]
+            names += [os.path.join(directory, name) for name in files]
+    access = "r" if mount.is_device and mount.read_only else "rw"
+    for name in filter(os.path.exists, names):
+        status = os.stat(name)
+        kind = {stat.S_IFCHR: "c", stat.S_IFBLK: "b"}.get(stat.S_IFMT(status.st_mode))
+        if kind:
+            numbers = {"major": os.major(status.st_rdev), "minor": os.minor(status.st_rdev)}
+            yield {"allow": True, "type": kind, **numbers, "access": access}
+
+
+def cgroup_record(tree: Tree, path: str) -> Json:
+    """Describe a container's cgroups for the helpers."""
+    record = {"path": path, "members": tree.members_files(path), "kills": tree.kills_file(path)}
+    parents = tree.members_files(os.path.dirname(path)) if tree.version == 1 else []
+    return record | {"parents": parents}
+
+
+def cgroups_path(tree: Tree, path: str) -> str:
+    """Name the cgroups for an OCI runtime. With v1 each hierarchy may have a different prefix."""
+    if tree.version == 1:
+        return os.path.basename(path)
+    return tree.folders(path)[0].removeprefix(CGROUPS)
+
+
+def cgroup_mounts(tree: Tree, path: str) -> Mapping[str, str]:
+    folders = [folder for folder in tree.folders(path) if folder.startswith(f"{CGROUPS}/")]
+    if tree.version == 2:
+        return {CGROUPS: folders[0]} if folders else {}
+    found: dict[str, str] = {}
+    for folder in folders:
+        hierarchy = folder.removeprefix(f"{CGROUPS}/").partition("/")[0]  # Such as cpu,cpuacct.
+        found |= {f"{CGROUPS}/{name}": folder for name in (hierarchy, *hierarchy.split(","))}
+    return found
+
+
+def migrate(folder: str) -> None:
+    """Add what exec needs to a running container of a release that wrote no bundles.
+
+    The shim of such a container is inside its PID namespace, and the shim's first child is the
+    container's program.
+    """
+    old, shim = records.read_json(folder, "spec.json"), records.process_of(folder)
+    if old is None or shim is None or "command" not in old or records.init_of(folder):
+        return
+    try:
+        pid = linux.children(shim.pid)[0]
+        init = {"pid": pid, "start_ticks": linux.start_ticks(pid)}
+    except (IndexError, OSError):  # The container is exiting.
+        return
+    program = _program(old)
+    if old["isolation"] == "plain" and not os.path.isdir(program.cwd):
+        program = replace(program, cwd=os.path.join(folder, "cwd"))
+    defaults = {"tty": False, "oom_score_adj": 0, "app_armor": ""}
+    process = oci_config.process(program, _limits(), defaults | old)
+    first_user = old.get("first_user") or 0
+    config = {"process": process, "annotations": {}}
+    config["linux"] = oci_config.namespaces({}, process, old["isolation"], first_user)
+    if old.get("seccomp") == "RuntimeDefault":
+        seccomp_profiles.add_default(config, old["capabilities"])
+    elif old.get("seccomp_program"):
+        config["annotations"][bundle.SECCOMP_PROGRAM] = old["seccomp_program"]
+    write_json(os.path.join(folder, "config.json"), config)
+    write_json(os.path.join(folder, "init.json"), init)

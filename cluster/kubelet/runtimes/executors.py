@@ -1,0 +1,62 @@
+"""Finds the programs that can run a node's OCI bundles."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.kubelet.volumes import mounting
+
+AUTO = "auto"
+PREFERRED = ("runc", "crun")
+"""What `auto` tries, in this order."""
+_KNOWN: Mapping[str, Sequence[str]] = {
+    "runc": ["runc"],
+    "crun": ["crun"],
+    # Each container has its own gVisor kernel, so only the host's stack lets them share the
+    # pod's network namespace.
+    "runsc": ["runsc", "--network=host"],
+    "kata-runtime": ["kata-runtime"],
+}
+_VERSION_TIMEOUT_S = 10.0
+
+
+@dataclass(frozen=True)
+class Executor:
+    """`command` is an OCI runtime with its global options; empty for the built-in executor."""
+
+    name: str
+    command: tuple[str, ...] = ()
+
+    @property
+    def shares_host_kernel(self) -> bool:
+        """Whether the container's /sys and cgroups are known to be those of the host's kernel."""
+        return not self.command or os.path.basename(self.command[0]) in (*PREFERRED, "youki")
+
+    def describe(self) -> str:
+        """Return the name with the version, such as "runc-1.1.5". Blocking."""
+        if not self.command:
+            return self.name
+        try:
+            output = subprocess.check_output(
+                [self.command[0], "--version"], text=True, timeout=_VERSION_TIMEOUT_S
+            )
+        except (OSError, subprocess.SubprocessError):
+            output = ""
+        version = re.search(r"\d+(\.\d+)+", output)
+        return f"{self.name}-{version[0]}" if version else self.name
+
+
+BUILTIN = Executor("builtin")
+
+
+def installed(configured: Mapping[str, Sequence[str]]) -> dict[str, Executor]:
+    """Return the executors by RuntimeClass handler. `configured` adds or replaces commands."""
+    found = {BUILTIN.name: BUILTIN}
+    for name, command in {**_KNOWN, **configured}.items():
+        if command and (program := mounting.find(command[0])):
+            found[name] = Executor(name, (os.path.abspath(program), *command[1:]))
+    return found

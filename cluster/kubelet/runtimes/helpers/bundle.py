@@ -1,0 +1,76 @@
+"""A container's directory, which is also its OCI bundle.
+
+`config.json` describes the container to the executor. `spec.json` holds what the OCI format has no
+field for: names, the log, the layers of the root file system, the cgroups and the executor.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from typing import Any, NamedTuple
+
+from cluster.kubelet.runtimes.helpers import linux
+
+Json = dict[str, Any]
+
+ROOTFS = "rootfs"
+SECCOMP_PROGRAM = "raykube.dev/seccomp-program"
+"""Annotation with `linux.seccomp` compiled to BPF, in hex, for the built-in executor."""
+PAUSE = "raykube.dev/pause"
+"""Annotation of a container that runs no program and only holds a PID namespace open."""
+
+
+class Bundle(NamedTuple):
+    folder: str
+    record: Json
+    config: Json
+
+    @property
+    def namespaces(self) -> dict[str, str]:
+        """The path to join by namespace type; "" for a new namespace."""
+        listed = self.config["linux"]["namespaces"]
+        return {each["type"]: each.get("path", "") for each in listed}
+
+    @property
+    def is_isolated(self) -> bool:
+        return bool(self.record["isolation"] != "plain")
+
+    @property
+    def cgroup(self) -> Json:
+        return self.record.get("cgroup") or {}
+
+    @property
+    def is_tracked_by_mounts(self) -> bool:
+        """Whether only the mount namespace tells the container's processes from its neighbours'."""
+        return bool(self.namespaces.get("pid")) and not self.cgroup
+
+
+class Started(NamedTuple):
+    """A process that an executor has started. Its parent is the closest subreaper or the caller."""
+
+    pid: int
+    terminal: int | None = None
+    mounts: int | None = None
+    """The mount namespace, if the bundle `is_tracked_by_mounts`."""
+
+
+def load(folder: str) -> Bundle:
+    return Bundle(folder, read(folder, "spec.json"), read(folder, "config.json"))
+
+
+def read(folder: str, name: str) -> Json:
+    with open(os.path.join(folder, name), encoding="utf-8") as file:
+        found: Json = json.load(file)
+        return found
+
+
+def init_pid(folder: str) -> int:
+    """Return the PID of the container's first process. Raises OSError if that has exited."""
+    process = read(folder, "init.json")
+    try:
+        if linux.start_ticks(process["pid"]) == process["start_ticks"]:
+            return int(process["pid"])
+    except FileNotFoundError:
+        pass
+    raise ProcessLookupError("the container is not running")

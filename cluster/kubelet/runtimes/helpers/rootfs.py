@@ -1,0 +1,153 @@
+"""Mounts what a bundle refers to: its root file system, and volumes that need preparation.
+
+This runs in a mount namespace that exists only until the executor has started the container, so
+nothing appears in the host's mount table. Every path here is chosen by the kubelet, not by a pod.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+
+from cluster.kubelet.runtimes.helpers import linux, mapped_users, paths
+from cluster.kubelet.runtimes.helpers.bundle import ROOTFS, Bundle, Json
+
+_DIRECTORIES = "home media mnt opt root run srv var/cache var/lib var/log"
+_WORLD_WRITABLE = ("tmp", "var/tmp", "run/lock")
+_LINKS = {"var/run": "/run", "var/lock": "/run/lock"}
+_WHITEOUT = os.makedev(0, 0)
+
+
+def prepare(bundle: Bundle) -> None:
+    """Enter a new mount namespace and mount the bundle there. Raises OSError."""
+    record = bundle.record
+    if record["isolation"] == "user":
+        _enter_user_namespace(bundle)
+    linux.unshare(linux.CLONE_NEWNS)
+    os.chdir(bundle.folder)  # Relative paths need no escaping in overlay options.
+    users = None
+    if record["first_user"]:
+        mappings = bundle.config["linux"]
+        users = mapped_users.make(mappings["uidMappings"], mappings["gidMappings"])
+    # A bidirectional volume must be cloned while it is still a peer of the host's mount.
+    staged = [(each["at"], _clone_volume(each, users)) for each in record["staged"]]
+    linux.mount("", "/", flags=linux.MS_REC | linux.MS_SLAVE)
+    for path, tree in staged:
+        _attach(tree, path)
+    if record["is_pause"]:
+        return
+    if system := record.get("system"):
+        _mount_host_system(system, record)
+    elif users is not None:
+        image = linux.clone_mount(record["root"])
+        linux.map_owners(image, users)
+        _attach(image, "image")
+        _overlay("image", "root", ROOTFS, record)
+        os.chown(ROOTFS, record["first_user"], record["first_user"])
+    else:
+        _overlay(record["root"], "root", ROOTFS, record)
+
+
+def _enter_user_namespace(bundle: Bundle) -> None:
+    """Become root in a new user namespace, or in that of the container to be debugged."""
+    if target := bundle.namespaces.get("pid"):
+        linux.enter_owner_of(target)
+    else:
+        linux.new_user_namespace(0, 0)
+
+
+def _clone_volume(volume: Json, users: int | None) -> int:
+    _check_propagation(volume["source"], volume["propagation"])
+    tree = linux.clone_mount(volume["source"])
+    if users is not None and not volume["is_device"]:
+        try:
+            linux.map_owners(tree, users)
+        except OSError as error:
+            text = f"{volume['target']}: its file system cannot be used with hostUsers: false"
+            raise OSError(f"{text} ({error.strerror or error})") from None
+    return tree
+
+
+def _attach(tree: int, path: str, flags: int = 0) -> None:
+    is_directory = stat.S_ISDIR(os.fstat(tree).st_mode)
+    top = ROOTFS if path.startswith("/") else "."
+    with (
+        paths.directory(top) as root,
+        paths.resolve(root, path, "directory" if is_directory else "file") as target,
+    ):
+        linux.attach_mount(tree, target.descriptor)
+    if flags:
+        linux.add_mount_flags(tree, flags)
+    os.close(tree)
+
+
+def _overlay(lower: str, layer: str, target: str, record: Json) -> None:
+    for name in (f"upper/{layer}", f"work/{layer}"):
+        os.makedirs(name, exist_ok=True)
+    os.chmod(f"upper/{layer}", 0o755)
+    with paths.directory(lower) as held:
+        options = f"lowerdir={linux.path_of(held)},upperdir=upper/{layer},workdir=work/{layer}"
+        options += ",userxattr" if record["isolation"] == "user" else ""
+        linux.mount("overlay", target, "overlay", linux.MS_NODEV, options)
+
+
+def _mount_host_system(system: Json, record: Json) -> None:
+    """Build a root from the host's system directories: see `runtimes.host_system`.
+
+    Whiteouts in the upper layers hide private files, so the container cannot uncover them.
+    """
+    os.makedirs("bare", exist_ok=True)
+    _overlay("bare", "root", ROOTFS, record)
+    for name in (*_DIRECTORIES.split(), *_WORLD_WRITABLE):
+        os.makedirs(f"{ROOTFS}/{name}", exist_ok=True)
+    for name in _WORLD_WRITABLE:
+        os.chmod(f"{ROOTFS}/{name}", 0o1777)
+    for name, target in (_LINKS | system["links"]).items():
+        os.symlink(target, os.path.join(ROOTFS, name.lstrip("/")))
+    for path in filter(os.path.lexists, system["hidden"]):
+        _mirror(os.path.dirname(path))
+        os.mknod(f"upper{path}", stat.S_IFCHR, _WHITEOUT)
+    for path in system["folders"]:
+        os.makedirs(f"{ROOTFS}{path}", exist_ok=True)
+        _overlay(path, path[1:], f"{ROOTFS}{path}", record)
+    for path in system["mounts"]:
+        with contextlib.suppress(FileNotFoundError):  # Removed since the kubelet listed it.
+            _attach(linux.clone_mount(path), path, linux.MS_RDONLY | linux.MS_NODEV)
+
+
+def _mirror(directory: str) -> None:
+    """Create a directory in the upper layer with the mode that it has on the host."""
+    if directory != "/" and not os.path.isdir(f"upper{directory}"):
+        _mirror(os.path.dirname(directory))
+        os.mkdir(f"upper{directory}")
+        os.chmod(f"upper{directory}", stat.S_IMODE(os.stat(directory).st_mode))
+
+
+def _check_propagation(path: str, propagation: str) -> None:
+    """Raise containerd's error if the host's mount cannot propagate as the volume requires."""
+    if propagation == "None":
+        return
+    point, groups = _mount_of(os.path.realpath(path))
+    if propagation == "Bidirectional" and "shared" not in groups:
+        required = "a shared mount"
+    elif not groups & {"shared", "master"}:
+        required = "a shared or slave mount"
+    else:
+        return
+    text = f'path "{path}" is mounted on "{point}" but it is not {required}'
+    raise OSError(errno.EINVAL, f"{text}: `mount --make-rshared {point}` on the node makes it one")
+
+
+def _mount_of(path: str) -> tuple[str, set[str]]:
+    """Return the mount point that contains a path, and its propagation tags."""
+    found: tuple[str, set[str]] = "/", set()
+    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+        for line in file:
+            fields = line.partition(" - ")[0].split()
+            point = fields[4].encode().decode("unicode_escape").encode("latin-1").decode()
+            inside = path == point or path.startswith(point.rstrip("/") + "/")
+            if inside and len(point) >= len(found[0]):  # A later mount covers an earlier one.
+                found = point, {field.partition(":")[0] for field in fields[6:]}
+    return found
