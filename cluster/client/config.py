@@ -47,7 +47,7 @@ class ClientConfig:
         document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
         chosen = _named(document, "contexts", context or document.get("current-context", ""))
         cluster = _named(document, "clusters", chosen["context"]["cluster"])["cluster"]
-        user = _named(document, "users", chosen["context"]["user"])["user"]
+        user = _named(document, "users", chosen["context"]["user"]).get("user") or {}
         folder = Path(path).parent
         authority = _file_or_data(cluster, "certificate-authority", folder)
         return replace(_user(user, folder), servers=(cluster["server"],), ca=authority)
@@ -72,7 +72,8 @@ def users_of(path: str) -> dict[str, ClientConfig]:
     """The users of a kubeconfig file, without servers. Raises OSError or ValueError."""
     document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
     folder = Path(path).parent
-    return {each["name"]: _user(each["user"], folder) for each in document.get("users") or ()}
+    users = document.get("users") or ()
+    return {each["name"]: _user(each.get("user") or {}, folder) for each in users}
 
 
 def _user(user: Mapping[str, Any], folder: Path) -> ClientConfig:

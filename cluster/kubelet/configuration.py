@@ -20,7 +20,7 @@ from cluster.kubelet.shipping import metric_shipper, shipper
 from cluster.machinery import quantity
 from cluster.machinery.cel.clock import parse_duration
 from cluster.machinery.cel.errors import EvaluationError
-from cluster.machinery.config_files import FieldError
+from cluster.machinery.config_files import FieldError, check_kind
 from cluster.machinery.meta import Object
 
 KIND = ("kubelet.config.k8s.io/v1beta1", "KubeletConfiguration")
@@ -162,8 +162,7 @@ for whole pods, and a node with swap is one like others."""
 
 def parse(given: Object) -> Object:
     """Settings for `Kubelet`'s config. Raises ValueError for what is not there, or is wrong."""
-    if (given.get("apiVersion"), given.get("kind")) != KIND:
-        raise ValueError(f"it is no {KIND[1]} of {KIND[0]}")
+    check_kind(given, KIND[1], KIND[:1])
     found: Object = {}
     for name, value in given.items():
         if name in ("apiVersion", "kind"):

@@ -10,6 +10,7 @@ import codecs
 import contextlib
 import difflib
 import logging
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
@@ -28,6 +29,12 @@ or nested Fields. The name "*" matches every other field."""
 T = TypeVar("T")
 
 _TRUE = ("true", "yes", "y", "on", "1")
+_PASTED = (
+    (re.compile(rb"^```"), "the line is a Markdown code fence; remove it"),
+    (re.compile(rb"^\s*//"), "// does not start a comment in YAML or JSON; remove the line"),
+    (re.compile(rb"(^ *|:)\xc2\xa0"), "the line has a no-break space; replace it with a space"),
+)
+"""Causes of syntax errors in pasted text. The parser often reports a later line."""
 _EXPECTED = {
     bool: "true or false, without quotes",
     int: "an integer",
@@ -179,11 +186,19 @@ def of_kind(
 ) -> Object:
     """Parse a file that must have this kind and one of these apiVersions. See `check`."""
     found = parse(data, path, lenient=lenient)
-    if found.get("kind") != kind or found.get("apiVersion") not in versions:
-        raise ValueError(f"{path}: not an {kind} of {versions[0]}")
     with locating(data, path):
+        check_kind(found, kind, versions)
         check(found, {**strings("kind", "apiVersion"), **(fields or {})}, closed=closed)
     return found
+
+
+def check_kind(document: Mapping[str, Any], kind: str, versions: Sequence[str]) -> None:
+    """Raise FieldError unless the document has this kind and one of these apiVersions."""
+    for field, allowed in (("kind", [kind]), ("apiVersion", versions)):
+        if (found := document.get(field)) not in allowed:
+            shown = f"{field} {found!r}" if found else f"no {field}"
+            expected = f"expected apiVersion {versions[0]} and kind {kind}"
+            raise FieldError(field, f"{expected}, found {shown}")
 
 
 def strings(*names: str) -> Fields:
@@ -267,6 +282,10 @@ def _describe(error: BadRequest, path: str, body: bytes) -> str:
     if not isinstance(cause, yaml.MarkedYAMLError) or cause.problem_mark is None:
         return f"{path}: {error}"
     mark = cause.problem_mark
+    for number, earlier in enumerate(body.splitlines()[: mark.line + 1], 1):
+        for pattern, hint in _PASTED:
+            if pattern.search(earlier):
+                return f"{path}:{number}: {hint} (line {mark.line + 1}: {cause.problem})"
     problem = cause.problem or cause.context
     line = b"".join(body.splitlines()[mark.line : mark.line + 1])
     if b"\t" in line.removesuffix(line.lstrip()) and not body.lstrip().startswith(b"{"):

@@ -11,7 +11,9 @@ from cluster.apiserver.authn import configuration as authn
 from cluster.apiserver.authz import configuration as authz
 from cluster.cli import experiment_files, settings_files
 from cluster.cli.errors import CommandError
+from cluster.client.config import users_of
 from cluster.kubelet.devices import cdi_specs
+from cluster.kubelet.images import provider_config
 from cluster.kubelet.simulated import parsing
 from cluster.stress import profile
 
@@ -99,3 +101,18 @@ def test_a_duplicate_key_is_an_error_only_in_new_simulation_rules():
     assert parsing.rules(text)[0].values == {"start": "2s"}
     with pytest.raises(ValueError, match=r"rules.yaml:2: duplicate key"):
         parsing.rules(text, "rules.yaml")
+
+
+def test_a_kubeconfig_user_may_have_no_credentials(tmp_path):
+    (tmp_path / "config").write_text("users:\n- name: anonymous\n  user:\n")
+    assert users_of(str(tmp_path / "config"))["anonymous"].token == ""
+
+
+def test_an_empty_cache_duration_of_a_credential_provider_is_reported(tmp_path):
+    version, kind = provider_config.KIND
+    (tmp_path / "p.yaml").write_text(
+        f"apiVersion: {version}\nkind: {kind}\nproviders:\n- name: p\n  matchImages: [a]\n"
+        f"  apiVersion: {provider_config.API}\n  defaultCacheDuration:\n"
+    )
+    with pytest.raises(ValueError, match=r"p.yaml: provider p: set defaultCacheDuration"):
+        provider_config.read(str(tmp_path / "p.yaml"))

@@ -46,8 +46,7 @@ class Policy:
     """From a Policy object. Raises ValueError for what is none."""
 
     def __init__(self, document: Object) -> None:
-        if document.get("kind") != "Policy" or document.get("apiVersion") != API_VERSION:
-            raise ValueError(f"not a Policy of {API_VERSION}")
+        config_files.check_kind(document, "Policy", [API_VERSION])
         self._rules: Sequence[Object] = document.get("rules") or ()
         omitted = frozenset(document.get("omitStages") or ())
         self._verdicts = [_verdict(rule, document, omitted) for rule in self._rules]

@@ -72,10 +72,11 @@ def parse(text: bytes, path: str, seams: Seams, own: Own) -> Configured:
     """From the text of a file. Raises ValueError, LookupError, TypeError, OSError."""
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
-    if not entries:
-        raise ValueError("authorizers: at least one authorization mode must be defined")
-    _refuse_repeated(entries)
-    found = [_authorizer(entry, seams, {**ALWAYS, **own}) for entry in entries]
+    with config_files.locating(text, path):
+        if not entries:
+            raise ValueError("authorizers: at least one authorization mode must be defined")
+        _refuse_repeated(entries)
+        found = [_authorizer(entry, seams, {**ALWAYS, **own}) for entry in entries]
     return Configured(found, frozenset(e["type"] for e in entries if e["type"] != WEBHOOK))
 
 

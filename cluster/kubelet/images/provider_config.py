@@ -8,6 +8,7 @@ from typing import Any
 
 from cluster.machinery import config_files
 from cluster.machinery.cel.clock import parse_duration
+from cluster.machinery.cel.errors import EvaluationError
 from cluster.machinery.meta import Object
 
 KIND = ("kubelet.config.k8s.io/v1", "CredentialProviderConfig")
@@ -69,10 +70,14 @@ def _provider(given: Object) -> Provider:
         raise ValueError(f"provider {name}: only the apiVersion {API} is supported")
     if not given["matchImages"]:
         raise ValueError(f"provider {name}: matchImages must have a pattern")
+    try:
+        keep_s = parse_duration(str(given["defaultCacheDuration"])).seconds
+    except EvaluationError:
+        raise ValueError(f"provider {name}: set defaultCacheDuration to a duration (5m)") from None
     return Provider(
         name,
         [str(each) for each in given["matchImages"]],
-        parse_duration(str(given["defaultCacheDuration"])).seconds,
+        keep_s,
         [str(each) for each in given.get("args") or ()],
         {str(each["name"]): str(each["value"]) for each in given.get("env") or ()},
         _wish(given["tokenAttributes"]) if given.get("tokenAttributes") else None,

@@ -6,7 +6,7 @@ import copy
 import re
 
 from cluster.machinery.codec import yaml_codec
-from cluster.machinery.config_files import FieldError
+from cluster.machinery.config_files import FieldError, check_kind
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.meta import Object
 from cluster.machinery.structural import parse, values
@@ -30,9 +30,8 @@ class Documents:
     def read(self, given: Object) -> Object:
         """A copy with its defaults. Raises ValueError with everything that is wrong."""
         found = copy.deepcopy(given)
-        if (found.get("apiVersion"), found.get("kind")) != self._head:
-            version, kind = self._head
-            raise ValueError(f"apiVersion {version} and kind {kind} are wanted")
+        version, kind = self._head
+        check_kind(found, kind, [version])
         problems = self._kind.check_types(found) or self._kind.unknown_fields(found)
         if not problems:
             self._kind.default(found)

@@ -85,7 +85,7 @@ def test_the_configuration_can_be_read_from_the_node_as_it_was_given() -> None:
 @pytest.mark.parametrize(
     ("more", "why"),
     [
-        ({"kind": "Pod"}, "no KubeletConfiguration"),
+        ({"kind": "Pod"}, "kind KubeletConfiguration, found kind .Pod."),
         ({"topologyManagerPolicy": "some"}, "one of none, best-effort"),
         ({"memoryManagerPolicy": "Static"}, 'only "None" is possible here'),
         ({"memorySwap": {"swapBehavior": "UnlimitedSwap"}}, "NoSwap or LimitedSwap"),

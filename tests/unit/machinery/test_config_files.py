@@ -29,6 +29,9 @@ def test_a_file_is_read_whatever_form_of_unicode_it_is_saved_in(encoding: str) -
         (b'{"a": 1,\n "a": 2}', 'f:2: duplicate key "a"'),
         (b"a: 1\n---\nb: 2\n", "f:3: a second YAML document"),
         (b'{"a": 1,\n "b" 2}', "f:2:6: "),
+        (b"```yaml\na: 1\n```\n", "f:1: the line is a Markdown code fence"),
+        ("a:\u00a01\nb: 2\n".encode(), "f:1: the line has a no-break space"),
+        (b'// note\n{\n"a": 1}', "f:1: // does not start a comment"),
         (b"- a\n", "f: not a YAML object"),
         (b"a: &self [*self]", "f: the YAML is nested too deeply, or in itself"),
     ],
@@ -43,7 +46,7 @@ def test_an_empty_file_is_an_empty_object() -> None:
 
 
 def test_a_file_of_another_kind_is_refused_by_name() -> None:
-    with pytest.raises(ValueError, match=r"^f: not an AuditSink of v1$"):
+    with pytest.raises(ValueError, match=r"^f:1: expected .* kind AuditSink, found kind 'Policy'$"):
         config_files.of_kind(b"kind: Policy\napiVersion: v1\n", "f", "AuditSink", ["v1"])
 
 
