@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import uuid
@@ -34,6 +35,8 @@ from cluster.kubelet.runtimes.reap import power_off, reap
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 PROJECT = Path(__file__).parents[2]
 RELEASE_WITHOUT_BUNDLES = "580ab481"
+LOOP_CONTROL = os.makedev(10, 237)
+"""A device that has no data, and on which an open has no effect."""
 OUTSIDE = "if [ -w proc/sys/kernel/core_pattern ]; then echo outside; else echo inside; fi"
 
 
@@ -119,6 +122,22 @@ print(os.stat("/dev/null").st_dev, os.fstat(0).st_dev)
         (tmp_path / "dev/null").symlink_to("/proc/version")
         with pytest.raises(RuntimeFailure, match="not the null device"):
             await node.start("true", mounts=[Mount(str(tmp_path / "dev"), "/dev")])
+
+    node.run(test)
+
+
+def test_a_device_node_in_a_volume_cannot_be_opened_through_a_sub_path(
+    node: Node, tmp_path: Path
+) -> None:
+    os.mknod(tmp_path / "node-file", stat.S_IFCHR | 0o666, LOOP_CONTROL)
+    script = "(: < /device) 2>/dev/null && echo opened || echo denied"
+
+    async def test() -> None:
+        made_by_a_pod = Mount(str(tmp_path / "node-file"), "/device")
+        assert await node.output("sh", "-c", script, mounts=[made_by_a_pod]) == ["denied"]
+        if os.path.exists("/dev/loop-control"):
+            of_a_driver = Mount("/dev/loop-control", "/device", is_device=True)
+            assert await node.output("sh", "-c", script, mounts=[of_a_driver]) == ["opened"]
 
     node.run(test)
 

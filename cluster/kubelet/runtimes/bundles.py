@@ -5,6 +5,7 @@ Blocking: call it in a thread.
 
 from __future__ import annotations
 
+import logging
 import os
 import resource
 import stat
@@ -20,6 +21,8 @@ from cluster.kubelet.runtimes.helpers import bundle, capabilities, linux, paths,
 from cluster.kubelet.runtimes.helpers.bundle import Json
 from cluster.kubelet.runtimes.helpers.shim import write_json
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
+
+log = logging.getLogger(__name__)
 
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 
@@ -129,9 +132,13 @@ def _volume(mount: Mount, source: str) -> Volume:
 
 
 def _device_rules(mount: Mount) -> Iterator[Json]:
-    """Allow the device that a volume is, or the devices in a directory of the host's /dev."""
-    names = [mount.source]
-    if f"{mount.source}/".startswith("/dev/") and not mount.source.startswith("/dev/shm"):
+    """Allow the devices of drivers, of block volumes and of volumes in the host's /dev.
+
+    Any other node may have been created by a container, and then mounted with `subPath`.
+    """
+    is_in_dev = f"{mount.source}/".startswith("/dev/") and not mount.source.startswith("/dev/shm")
+    names = [mount.source] if mount.is_device or is_in_dev else []
+    if is_in_dev:
         for directory, children, files in os.walk(mount.source):
             children[:] = [child for child in children if child != "shm"]
             names += [os.path.join(directory, name) for name in files]
@@ -181,9 +188,12 @@ def migrate(folder: str) -> None:
     try:
         pid = linux.children(shim.pid)[0]
         init = {"pid": pid, "start_ticks": linux.start_ticks(pid)}
-    except (IndexError, OSError):  # The container is exiting.
+        # The user was resolved with the container's volumes, which may have replaced /etc/passwd.
+        user = records.user_of(folder)
+        program = _program(old | (user._asdict() | {"root": ""} if user else {}))
+    except (IndexError, OSError, RuntimeFailure) as error:
+        log.warning("exec will not work in container %s until it restarts: %r", folder, error)
         return
-    program = _program(old)
     if old["isolation"] == "plain" and not os.path.isdir(program.cwd):
         program = replace(program, cwd=os.path.join(folder, "cwd"))
     defaults = {"tty": False, "oom_score_adj": 0, "app_armor": ""}

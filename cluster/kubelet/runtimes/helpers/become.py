@@ -47,8 +47,16 @@ def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
         file.write(str(bundle.config["process"]["oomScoreAdj"]))
     cgroups = [os.open(path, os.O_WRONLY) for path in bundle.cgroup.get("members", ())]
     proc = os.open("/proc", os.O_PATH | os.O_DIRECTORY)
-    may_set_groups = os.geteuid() == 0 and paths.read_text(proc, "self/setgroups", 8) != "deny\n"
-    return HostHandles(cgroups, user_namespace, proc, may_set_groups)
+    return HostHandles(cgroups, user_namespace, proc, _may_set_groups())
+
+
+def _may_set_groups() -> bool:
+    """A user namespace that was created without privileges forbids setgroups."""
+    try:
+        with open("/proc/self/setgroups", "rb") as file:
+            return file.read() != b"deny\n"
+    except FileNotFoundError:  # The kernel has no user namespaces.
+        return True
 
 
 def seal() -> None:

@@ -110,7 +110,8 @@ def reopen(root: int, found: Resolved, flags: int) -> int:
 def read_text(root: int, path: str, size_bytes_max: int) -> str:
     """Read a regular file. Return "" if the path is missing or is anything else."""
     with contextlib.suppress(OSError), resolve(root, path) as found:
-        if stat.S_ISREG(os.fstat(found.descriptor).st_mode):
+        status = os.fstat(found.descriptor)
+        if stat.S_ISREG(status.st_mode) and status.st_size:  # Files in /proc have no size.
             with os.fdopen(reopen(root, found, os.O_RDONLY), "rb") as file:
                 return file.read(size_bytes_max).decode(errors="replace")
     return ""
