@@ -5,6 +5,7 @@ Each type is compiled once into a tree of what may stand where; scalars need no 
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
 from collections.abc import Mapping
@@ -145,8 +146,11 @@ def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
     """
     if value is not None and _key_ends(body) == _keys(value):
         return []
+    # Small bodies need the fast decoder: the JSON in `kubectl apply`'s annotation leads here.
+    large = len(body) > json_codec.MAX_ORJSON_TOKENS
+    decoder: Any = json_codec.python_decoder if large else json.JSONDecoder
     try:
-        value = json_codec.python_decoder(object_pairs_hook=_marked).decode(body.decode())
+        value = decoder(object_pairs_hook=_marked).decode(body.decode())
     except (ValueError, RecursionError) as error:
         raise BadRequest(f"invalid JSON: {error}") from error
     found: list[str] = []

@@ -93,6 +93,8 @@ class PodSecurity:
         if not spec or self._exempts(review, spec):
             return
         policy = await self._policy(review.namespace)
+        if policy is NO_POLICY:
+            return
         metadata = (template or {}).get("metadata") or {}
         await offload.compute(self._audit, review, metadata, spec, policy.audit)
         await offload.compute(self._warn, review, metadata, spec, policy.warn)
