@@ -494,6 +494,9 @@ class _Gone:
     def is_closing(self) -> bool:
         return True
 
+    def get_write_buffer_size(self) -> int:
+        return 0
+
     def close(self) -> None:
         """It is."""
 

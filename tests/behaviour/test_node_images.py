@@ -149,7 +149,7 @@ def test_a_pod_may_have_users_of_its_own(cluster: Cluster, registry: DockerRegis
     inside, outside, count, own = cluster.kubectl("logs", "mapped").split()
     assert (inside, count, own) == ("0", "65536", "0")
     assert int(outside) >= 65536
-    (handler, _) = cluster.get("node", "node-1")["status"]["runtimeHandlers"]
+    (handler, *_) = cluster.get("node", "node-1")["status"]["runtimeHandlers"]
     features = {"recursiveReadOnlyMounts": True, "userNamespaces": True}
     assert (handler.get("name", ""), handler["features"]) == ("", features)
     assert cluster.kubectl("exec", "mapped", "--", "cat", "/files/id") == "0\n"

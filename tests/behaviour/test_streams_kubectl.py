@@ -393,7 +393,7 @@ def test_debug_adds_a_container_that_sees_the_processes_of_another(streams: Stre
     streams.cluster.apply(pod(name, "sleep", "4321"))
     streams.cluster.wait(name, "condition=Ready")
     arguments = ("debug", name, "-i", "--image=any", "-c", "tool", "--target=main", "--quiet")
-    script = "read line; echo $line; tr '\\0' ' ' < /proc/2/cmdline; exit 4"
+    script = "read line; echo $line; tr '\\0' ' ' < /proc/1/cmdline; exit 4"
     done = streams.run(*arguments, "--", "sh", "-c", script, stdin=b"hello\n")
     assert done.stdout == b"hello\nsleep 4321 ", done
     eventually(lambda: "terminated" in str(streams.cluster.get("pod", name)["status"]))

@@ -164,7 +164,7 @@ def namespaces(paths: Mapping[str, str], process: Json, isolation: str, first_us
 def _protected_paths(spec: ContainerSpec, placement: Placement) -> Json:
     masked, read_only = (
         [path for path in paths if not (spec.unmasked_proc and path.startswith("/proc/"))]
-        for paths in (_MASKED, (*_READ_ONLY, CGROUPS))
+        for paths in (_MASKED, _READ_ONLY)
     )
     if spec.privileged:
         masked, read_only = [], []
@@ -206,7 +206,7 @@ def _sys_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
         return [_bind("/sys", "/sys", *bind_options)]
     if not own:
         return [sysfs, _bind(CGROUPS, CGROUPS, *bind_options)]
-    hierarchies = [] if CGROUPS in own else [_new("tmpfs", CGROUPS, *_SAFE, "mode=755")]
+    hierarchies = [] if CGROUPS in own else [_new("tmpfs", CGROUPS, *new_options, "mode=755")]
     return [sysfs, *hierarchies, *(_bind(own[path], path, *new_options) for path in own)]
 
 

@@ -53,7 +53,8 @@ def detach_all(config: Json) -> list[int]:
                 trees.append(linux.clone_mount(mount["source"]))
             else:
                 options = [each for each in mount["options"] if each not in _FLAGS]
-                trees.append(linux.new_mount(mount["type"], _flags(mount), options))
+                later = linux.MS_RDONLY if mount["type"] == "tmpfs" else 0
+                trees.append(linux.new_mount(mount["type"], _flags(mount) & ~later, options))
     return trees
 
 
@@ -69,6 +70,10 @@ def attach_all(root: int, config: Json, trees: list[int]) -> None:
                 _populate_dev(root, tree)
                 if not all_devices:
                     linux.add_mount_flags(tree, linux.MS_NODEV)
+    for mount, tree in zip(config["mounts"], trees, strict=True):
+        # A tmpfs becomes read-only last, because mount points are created in it.
+        if mount["type"] == "tmpfs" and "ro" in mount["options"]:
+            linux.add_mount_flags(tree, linux.MS_RDONLY)
         os.close(tree)
 
 
