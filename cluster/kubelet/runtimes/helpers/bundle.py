@@ -42,7 +42,7 @@ class Bundle(NamedTuple):
 
     @property
     def is_tracked_by_mounts(self) -> bool:
-        """Whether only the mount namespace tells the container's processes from its neighbours'."""
+        """Whether only the mount namespace identifies the container's processes."""
         return bool(self.namespaces.get("pid")) and not self.cgroup
 
 
