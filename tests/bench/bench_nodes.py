@@ -3,8 +3,8 @@
 usage: scripts/bench nodes [--nodes 1000,5000] [--pods 10000] [--fleets 1] [--idle 10] [--scheduled]
                            [--real-pods 0,50,110] [real] [simulated]
 
-`real`: one node of this machine, over the process runtime and over containerd where that is
-installed. How long from the creation of a pod until a watch tells that it is Running, with 1, 10
+`real`: one node of this machine, over the built-in executor, and over runc and containerd if they
+are installed. The time from a pod's creation until a watch reports it Running, with 1, 10
 and 50 at once (the scheduler binds them), and what the node's process costs with so many pods at
 rest. The peer of containerd's figures are the same calls to its socket with nothing of ours: no
 cluster, no kubelet.
@@ -31,6 +31,7 @@ import uvloop
 from whole import Whole, tell_shape, whole
 
 from actors import collector
+from cluster.kubelet.runtimes import executors
 from cluster.kubelet.simulated.nodes import Model
 from cluster.kubelet.simulated.registration import register
 from cluster.machinery import meta
@@ -129,8 +130,9 @@ def main() -> None:
 def _real(arguments: argparse.Namespace) -> None:
     counts = [int(count) for count in arguments.real_pods.split(",")]
     options = ("--nodes", "1", "--members", arguments.members)
-    with whole(*options) as cluster:
-        asyncio.run(real_nodes.measure(cluster, "process", "any", counts, arguments.idle, {}))
+    for name in ("builtin", *(["runc"] if "runc" in executors.installed({}) else [])):
+        with whole(*options, "--oci-runtime", name) as cluster:
+            asyncio.run(real_nodes.measure(cluster, name, "any", counts, arguments.idle, {}))
     tests = Path(__file__).parents[1]
     sys.path[:0] = [str(tests), str(tests / "behaviour")]
     try:
