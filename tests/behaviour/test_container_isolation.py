@@ -239,7 +239,7 @@ def test_a_runtime_class_handler_runs_the_bundle_in_gvisor(folder: Path) -> None
 EARLIER_KUBELET = """
 import asyncio, sys
 from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox, Seccomp
-from cluster.kubelet.runtimes import process, container_record
+from cluster.kubelet.runtimes import interactive, launching, process
 async def main():
     runtime, sandbox = process.ProcessRuntime(sys.argv[1]), PodSandbox("pod")
     await runtime.start(lambda uid: None)
@@ -247,6 +247,15 @@ async def main():
     await runtime.run(ContainerSpec(
         "pod", "old", 0, "old", ["sleep", "1000"], {"A": "b"}, sys.argv[1] + "/old.log",
         sandbox=sandbox, hostname="earlier", uid=1000, seccomp=Seccomp("RuntimeDefault")))
+    launching._IMPORT_ROOT = sys.argv[2]  # The new version is installed while this kubelet runs.
+    words = ["sh", "-c", "id -u; exit 3"]
+    probe = await runtime.exec("old", words, timeout_s=99, output_bytes_max=99)
+    assert (probe.exit_code, probe.output) == (3, b"1000\\n"), probe
+    command = await runtime.open("old", ["hostname"], interactive.StreamOptions(stdout=True))
+    assert (await command.stdout.read(), await command.wait()) == (b"earlier\\n", 0)
+    await command.close()
+    await runtime.run(ContainerSpec(
+        "pod", "unprobed", 0, "unprobed", ["sleep", "1000"], {}, sys.argv[1] + "/unprobed.log"))
     await runtime.stop()
 asyncio.run(main())
 """
@@ -259,11 +268,12 @@ def test_containers_of_a_release_without_bundles_keep_working(node: Node, tmp_pa
     if exported.returncode:
         pytest.skip("this checkout has no git history")
     subprocess.run(["tar", "-x"], input=exported.stdout, cwd=tmp_path, check=True)
-    earlier = [sys.executable, "-c", EARLIER_KUBELET, str(node.folder)]
+    earlier = [sys.executable, "-c", EARLIER_KUBELET, str(node.folder), str(PROJECT)]
     subprocess.run(earlier, cwd=tmp_path, check=True)
 
     async def test() -> None:
-        assert [each.running for each in node.runtime.containers("pod")] == [True]
+        assert [each.running for each in node.runtime.containers("pod")] == [True, True]
+        assert await node.exec("unprobed", "id -u") == ["0"]
         script = "id -u; hostname; echo $A; grep Seccomp: /proc/self/status"
         assert await node.exec("old", script) == ["1000", "earlier", "b", "Seccomp:", "2"]
         ipc = "readlink /proc/self/ns/ipc"

@@ -5,7 +5,6 @@ Blocking: call it in a thread.
 
 from __future__ import annotations
 
-import logging
 import os
 import resource
 import stat
@@ -17,12 +16,9 @@ from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.images.local import Prepared
 from cluster.kubelet.runtimes import image_process, isolation, oci_config, records, seccomp_profiles
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
-from cluster.kubelet.runtimes.helpers import bundle, capabilities, linux, paths, users
+from cluster.kubelet.runtimes.helpers import bundle, capabilities, paths, users
 from cluster.kubelet.runtimes.helpers.bundle import Json
-from cluster.kubelet.runtimes.helpers.shim import write_json
 from cluster.kubelet.runtimes.oci_config import CGROUPS, Limits, Placement, Program, Volume
-
-log = logging.getLogger(__name__)
 
 _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noexec": os.ST_NOEXEC}
 
@@ -40,8 +36,7 @@ def write(
     Raises RuntimeFailure.
     """
     from_image = image_process.of(spec, image)
-    identity = {"uid": spec.uid, "gid": spec.gid, "groups": spec.groups}
-    program = _program(from_image | identity | {"strict_groups": spec.strict_groups})
+    program = _program(spec, from_image)
     if placement.isolation == "plain":
         cwd = program.cwd if os.path.isdir(program.cwd) else os.path.join(folder, "cwd")
         env = {**program.env, "RAYKUBE_MOUNTS": os.path.join(folder, "mounts")}
@@ -50,8 +45,7 @@ def write(
             program = replace(program, uid=os.geteuid(), gid=os.getegid())
     if placement.isolation == "user" or os.geteuid() != 0:
         program = replace(program, groups=[program.gid])
-    security = oci_config.security_of(spec, isolation.capabilities_of(spec))
-    process = oci_config.process(program, _limits(), security)
+    process = oci_config.process(spec, program, _limits())
     staged = {at: each for at, each in enumerate(spec.mounts) if _is_staged(each, placement)}
     volumes = [
         _volume(each, os.path.join(folder, f"staged/{at}") if at in staged else each.source)
@@ -80,25 +74,23 @@ def write(
     os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
     user = {"uid": program.uid, "gid": program.gid, "groups": program.groups}
     for name, content in (("config.json", config), ("user.json", user), ("spec.json", record)):
-        write_json(os.path.join(folder, name), content)
+        bundle.write(folder, name, content)
 
 
-def _program(given: Json) -> Program:
-    """Resolve the user. `given` has the keys of `image_process.of` and the pod's identity."""
-    uid, gid, groups = given["uid"] or 0, given["gid"] or 0, list[int]()
-    if given.get("root"):
+def _program(spec: ContainerSpec, from_image: Json) -> Program:
+    """Resolve the user. `from_image` is the result of `image_process.of`."""
+    uid, gid, groups = spec.uid or 0, spec.gid or 0, list[int]()
+    if from_image.get("root"):
         try:
-            with paths.directory(given["root"]) as root:
-                strict = bool(given.get("strict_groups"))
-                overrides = given["uid"], given["gid"]
+            with paths.directory(from_image["root"]) as root:
                 uid, gid, groups = users.resolve(
-                    root, given["user"], *overrides, strict_groups=strict
+                    root, from_image["user"], spec.uid, spec.gid, strict_groups=spec.strict_groups
                 )
         except OSError as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
     # The primary group is also a supplementary one, so a setgid program cannot drop it.
-    groups = list(dict.fromkeys([gid, *groups, *given["groups"]]))
-    return Program(given["command"], given["env"], given["cwd"], uid, gid, groups)
+    groups = list(dict.fromkeys([gid, *groups, *spec.groups]))
+    return Program(from_image["command"], from_image["env"], from_image["cwd"], uid, gid, groups)
 
 
 @cache
@@ -174,36 +166,3 @@ def cgroup_mounts(tree: Tree, path: str) -> Mapping[str, str]:
         hierarchy = folder.removeprefix(f"{CGROUPS}/").partition("/")[0]  # Such as cpu,cpuacct.
         found |= {f"{CGROUPS}/{name}": folder for name in (hierarchy, *hierarchy.split(","))}
     return found
-
-
-def migrate(folder: str) -> None:
-    """Add what exec needs to a running container of a release that wrote no bundles.
-
-    The shim of such a container is inside its PID namespace, and the shim's first child is the
-    container's program.
-    """
-    old, shim = records.read_json(folder, "spec.json"), records.process_of(folder)
-    if old is None or shim is None or "command" not in old or records.init_of(folder):
-        return
-    try:
-        pid = linux.children(shim.pid)[0]
-        init = {"pid": pid, "start_ticks": linux.start_ticks(pid)}
-        # The user was resolved with the container's volumes, which may have replaced /etc/passwd.
-        user = records.user_of(folder)
-        program = _program(old | (user._asdict() | {"root": ""} if user else {}))
-    except (IndexError, OSError, RuntimeFailure) as error:
-        log.warning("exec will not work in container %s until it restarts: %r", folder, error)
-        return
-    if old["isolation"] == "plain" and not os.path.isdir(program.cwd):
-        program = replace(program, cwd=os.path.join(folder, "cwd"))
-    defaults = {"tty": False, "oom_score_adj": 0, "app_armor": ""}
-    process = oci_config.process(program, _limits(), defaults | old)
-    first_user = old.get("first_user") or 0
-    config = {"process": process, "annotations": {}}
-    config["linux"] = oci_config.namespaces({}, process, old["isolation"], first_user)
-    if old.get("seccomp") == "RuntimeDefault":
-        seccomp_profiles.add_default(config, old["capabilities"])
-    elif old.get("seccomp_program"):
-        config["annotations"][bundle.SECCOMP_PROGRAM] = old["seccomp_program"]
-    write_json(os.path.join(folder, "config.json"), config)
-    write_json(os.path.join(folder, "init.json"), init)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 from cluster.kubelet.runtimes.helpers import mapped_users, sysctl
 from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.kubelet.runtimes.isolation import capabilities_of
 
 VERSION = "1.0.2"
 CGROUPS = "/sys/fs/cgroup"
@@ -84,34 +85,23 @@ class Placement:
     shares_host_kernel: bool = True
 
 
-def process(program: Program, limits: Limits, security: Json) -> Json:
-    """Build `process`. `security` has the keys of `security_of`."""
-    names = sorted(
-        f"CAP_{name}" for name in security["capabilities"] if name in limits.capabilities
-    )
+def process(spec: ContainerSpec, program: Program, limits: Limits) -> Json:
+    """Build `process`."""
+    names = sorted(f"CAP_{name}" for name in capabilities_of(spec) if name in limits.capabilities)
     soft, hard = limits.open_files
     found = {
-        "terminal": security["tty"],
+        "terminal": spec.tty,
         "user": {"uid": program.uid, "gid": program.gid, "additionalGids": list(program.groups)},
         "args": list(program.args),
         "env": [f"{name}={value}" for name, value in program.env.items()],
         "cwd": os.path.join("/", program.cwd),
         "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), names),
         "rlimits": [{"type": "RLIMIT_NOFILE", "soft": soft, "hard": hard}],
-        "noNewPrivileges": security["no_new_privileges"],
-        "oomScoreAdj": max(security["oom_score_adj"], limits.oom_score_adj_min),
+        "noNewPrivileges": spec.no_new_privileges,
+        "oomScoreAdj": max(spec.resources.oom_score_adj, limits.oom_score_adj_min),
     }
-    return found | ({"apparmorProfile": security["app_armor"]} if security["app_armor"] else {})
-
-
-def security_of(spec: ContainerSpec, capabilities: Collection[str]) -> Json:
-    return {
-        "tty": spec.tty,
-        "capabilities": capabilities,
-        "no_new_privileges": spec.no_new_privileges,
-        "oom_score_adj": spec.resources.oom_score_adj,
-        "app_armor": "" if spec.privileged else spec.app_armor.name,
-    }
+    is_confined = spec.app_armor.name and not spec.privileged
+    return found | ({"apparmorProfile": spec.app_armor.name} if is_confined else {})
 
 
 def build(
@@ -119,7 +109,7 @@ def build(
 ) -> Json:
     """Build the whole configuration except for seccomp."""
     linux = {
-        **namespaces(placement.namespaces, process, placement.isolation, placement.first_user),
+        **_namespaces(placement.namespaces, process, placement.isolation, placement.first_user),
         **_protected_paths(spec, placement),
         "resources": {"devices": _device_rules(spec, volumes)},
         "sysctl": {},
@@ -143,7 +133,7 @@ def build(
     }
 
 
-def namespaces(paths: Mapping[str, str], process: Json, isolation: str, first_user: int) -> Json:
+def _namespaces(paths: Mapping[str, str], process: Json, isolation: str, first_user: int) -> Json:
     """Build `linux.namespaces`, with a user namespace and its mappings where one is needed."""
     listed = [{"type": kind} | ({"path": path} if path else {}) for kind, path in paths.items()]
     ids = process["user"]["uid"], process["user"]["gid"]

@@ -47,7 +47,7 @@ from cluster.kubelet.runtimes.base import (
     Usage,
 )
 from cluster.kubelet.runtimes.executors import BUILTIN, Executor
-from cluster.kubelet.runtimes.helpers import bundle, hooks
+from cluster.kubelet.runtimes.helpers import bundle, hooks, legacy
 from cluster.kubelet.runtimes.helpers.shim import KILL_NOW
 from cluster.kubelet.runtimes.host_system import HostSystem
 from cluster.kubelet.runtimes.images import ImageService, PullFailed
@@ -164,7 +164,7 @@ class ProcessRuntime:
             container = records.load(folder)
             if container is not None:
                 if container.running:
-                    bundles.migrate(folder)
+                    self._migrate(folder)
                 elif container.reason == records.UNKNOWN:
                     await asyncio.to_thread(reap.kill_container, folder)
                 self._adopt(container, folder)
@@ -172,6 +172,12 @@ class ProcessRuntime:
                     self._holders[container.pod_uid] = container.container_id
         for uid in list(self._holders):
             self._end_holder_if_alone(uid)
+
+    def _migrate(self, folder: str) -> None:
+        try:
+            legacy.migrate(folder)
+        except OSError as error:
+            log.warning("exec will not work in container %s until it restarts: %s", folder, error)
 
     async def _choose_executor(self) -> Executor:
         """Raises ValueError if an executor was requested by name and does not work."""

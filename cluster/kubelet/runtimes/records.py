@@ -103,7 +103,7 @@ def load(folder: str) -> Container | None:
         running=True,
         started_at_s=process["started_at"],
         image_id=spec.get("image_id", ""),
-        user=user_of(folder),
+        user=_user_of(folder),
     )
     ended = read_json(folder, "exit.json")
     if ended is None and Process(process["pid"], process["start_ticks"]).is_alive():
@@ -111,7 +111,7 @@ def load(folder: str) -> Container | None:
     return _ended(common, ended or read_json(folder, "exit.json"))
 
 
-def user_of(folder: str) -> User | None:
+def _user_of(folder: str) -> User | None:
     """None: the program has not begun, or did so before the launcher wrote this."""
     try:
         found = read_json(folder, "user.json")

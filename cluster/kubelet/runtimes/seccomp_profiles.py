@@ -45,7 +45,8 @@ def add(config: Object, spec: ContainerSpec, isolation: str, node_folder: str) -
     if spec.privileged or spec.seccomp.kind == "Unconfined":
         return
     if spec.seccomp.kind == "RuntimeDefault":
-        add_default(config, capabilities_of(spec))
+        profile, code = _default(capabilities_of(spec))
+        config["linux"]["seccomp"], config["annotations"][SECCOMP_PROGRAM] = profile, code
         return
     if isolation == "plain" and os.geteuid() != 0 and not spec.no_new_privileges:
         text = "without root a seccomp profile needs allowPrivilegeEscalation: false"
@@ -64,11 +65,6 @@ def add(config: Object, spec: ContainerSpec, isolation: str, node_folder: str) -
         why = f'decoding seccomp profile failed "{path}": {error}'
         raise RuntimeFailure("CreateContainerError", why) from None
     config["linux"]["seccomp"], config["annotations"][SECCOMP_PROGRAM] = profile, program.hex()
-
-
-def add_default(config: Object, kept: Collection[str]) -> None:
-    """Add RuntimeDefault for a container with these capabilities."""
-    config["linux"]["seccomp"], config["annotations"][SECCOMP_PROGRAM] = _default(frozenset(kept))
 
 
 @lru_cache(maxsize=32)

@@ -65,6 +65,14 @@ def read(folder: str, name: str) -> Json:
         return found
 
 
+def write(folder: str, name: str, content: Json) -> None:
+    """Replace a file in one step. Several processes may write the same file at once."""
+    temporary = os.path.join(folder, f"{name}.{os.getpid()}")
+    with open(temporary, "w", encoding="utf-8") as file:
+        file.write(json.dumps(content))
+    os.replace(temporary, os.path.join(folder, name))
+
+
 def init_pid(folder: str) -> int:
     """Return the PID of the container's first process. Raises OSError if that has exited."""
     process = read(folder, "init.json")

@@ -16,41 +16,80 @@ import select
 import signal
 import socket
 import time
+from collections.abc import Sequence
 
-from cluster.kubelet.runtimes.helpers import builtin, bundle, external, streams
+from cluster.kubelet.runtimes.helpers import builtin, bundle, external, legacy, linux, streams
 
 STARTED = b"\0"
+_CANNOT_START = 126
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
+
+
+class Command:
+    """A running command. Creating it may move this process into the container's namespaces."""
+
+    def __init__(
+        self, folder: str, words: list[str], pipes: Sequence[int | None], *, tty: bool
+    ) -> None:
+        container = bundle.load(folder)
+        process = container.config["process"] | {"args": words, "terminal": tty}
+        self._proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)
+        executor = external if container.record.get("executor") else builtin
+        self._pid, self.terminal, _ = executor.execute(container, process, pipes)
+
+    def wait(self, cancelled: int) -> int:
+        """Return the exit code. Kill the command if `cancelled` becomes readable first."""
+        exited = os.pidfd_open(self._pid)
+        if exited not in select.select([exited, cancelled], [], [])[0]:
+            _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
+        code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
+        return code if code >= 0 else 128 - code
 
 
 def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
     """Raises OSError if the command cannot be started."""
     with os.fdopen(request_file, "rb") as file:
         request = json.load(file)
-    container = bundle.load(folder)
-    process = container.config["process"] | {"args": request["command"], "terminal": request["tty"]}
+    kubelet.send(str(_serve(folder, request, kubelet, STARTED)).encode())
+
+
+def main() -> None:
+    """Serve one exec for a kubelet of a release that wrote no bundles: see `enter`.
+
+    Standard input is a stream socket with a length-prefixed request. The response is JSON.
+    """
+    linux.close_files_except()
+    kubelet, code = socket.socket(fileno=os.dup(0)), _CANNOT_START
+    if size := int.from_bytes(kubelet.recv(4, socket.MSG_WAITALL), "big"):
+        old = json.loads(kubelet.recv(size, socket.MSG_WAITALL))
+        names = [name for name in streams.NAMES if old["wanted"][name]]
+        request = old | {"streams": names, "tty": old["wanted"]["tty"], "merge": False}
+        try:
+            legacy.migrate(old["folder"])
+            code = _serve(old["folder"], request, kubelet, b'{"error": ""}')
+        except OSError as error:
+            kubelet.send(json.dumps({"error": str(error)}).encode())
+    os._exit(code)
+
+
+def _serve(folder: str, request: bundle.Json, kubelet: socket.socket, response: bytes) -> int:
+    """Start the command, send `response` with its streams, and return its exit code."""
     pipes = streams.Pipes(() if request["tty"] else request["streams"])
     for descriptor in pipes.ours.values():
         with contextlib.suppress(OSError):  # The user's limit for all pipes may be reached.
             fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     if request["merge"]:
         pipes.theirs[2] = pipes.theirs[1]
-    proc = os.open("/proc", os.O_RDONLY | os.O_DIRECTORY)  # The executor may change our root.
-    executor = external if container.record.get("executor") else builtin
-    pid, master, _ = executor.execute(container, process, pipes.theirs)
+    command = Command(folder, request["command"], pipes.theirs, tty=request["tty"])
     pipes.close_theirs()
-    ends = list(pipes.ours.values()) if master is None else [master]
-    with contextlib.suppress(OSError):  # If the kubelet is gone, the command is killed below.
-        socket.send_fds(kubelet, [STARTED], ends)
+    ends = list(pipes.ours.values()) if command.terminal is None else [command.terminal]
+    with contextlib.suppress(OSError):  # If the kubelet is gone, `wait` kills the command.
+        socket.send_fds(kubelet, [response], ends)
     for descriptor in ends:
         os.close(descriptor)
-    exited = os.pidfd_open(pid)
-    if exited not in select.select([exited, kubelet.fileno()], [], [])[0]:
-        _kill(pid, exited, proc, has_terminal=master is not None)
-    code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    kubelet.send(str(code if code >= 0 else 128 - code).encode())
+    return command.wait(kubelet.fileno())
 
 
 def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:

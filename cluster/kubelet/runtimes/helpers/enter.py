@@ -1,0 +1,28 @@
+"""Runs exec probes and hooks for a kubelet of a release that wrote no bundles.
+
+Between the installation of a new version and `raykube upgrade`, that kubelet keeps running and
+starts this module by name. Without it, liveness probes would fail and restart healthy containers.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+
+from cluster.kubelet.runtimes.helpers import legacy, linux, session
+
+_CANNOT_START = 126
+
+
+def main(folder: str, command: list[str]) -> None:
+    """Exit with the command's code. Its output goes to standard output; SIGTERM kills it."""
+    linux.close_files_except()
+    cancelled, cancel = os.pipe()
+    signal.signal(signal.SIGTERM, lambda *_: os.write(cancel, b"c"))
+    try:
+        legacy.migrate(folder)
+        running = session.Command(folder, command, [None, 1, 1], tty=False)
+    except OSError as error:
+        os.write(1, f"cannot run {command[0]!r}: {error}\n".encode(errors="replace"))
+        os._exit(_CANNOT_START)
+    os._exit(running.wait(cancelled))
