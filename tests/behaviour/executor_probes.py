@@ -62,7 +62,7 @@ AS_ROOT: Probes = {
     "environment": ("env | cut -d= -f1 | sort", "HOME HOSTNAME PATH PWD SHLVL"),
     "hostname": ("hostname", "pod-1"),
     "umask": ("umask", "0022"),
-    "open files limit": ("ulimit -n; ulimit -Hn", None),
+    "open files limit": ("ulimit -Hn", None),  # `runc exec` may raise the soft limit.
     "oom score": ("cat /proc/self/oom_score_adj", "500"),
     "effective capabilities": (status("CapEff"), DEFAULT),
     "permitted capabilities": (status("CapPrm"), DEFAULT),

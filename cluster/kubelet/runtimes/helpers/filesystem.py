@@ -136,6 +136,8 @@ def _populate_dev(root: int, dev: int) -> None:
         _bind(root, source, f"/dev/{name}")
     for name, target in _LINKS.items():
         os.symlink(target, name, dir_fd=dev)
+    if os.path.exists("/proc/kcore"):
+        os.symlink("/proc/kcore", "core", dir_fd=dev)
 
 
 def _bind(root: int, source: str, destination: str) -> None:
