@@ -30,6 +30,7 @@ _HOOKS = [
     'ln -s /usr/lib/uml/modules "$1"/lib/modules',
     # Its kernel has no NAT of nftables.
     'chroot "$1" update-alternatives --set iptables /usr/sbin/iptables-legacy',
+    'chroot "$1" update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy',
     f"download /usr/bin/{KERNEL} {KERNEL}",
     'rm -rf "$1"/var/cache/apt/*.bin "$1"/var/cache/apt/archives/*.deb',
     # A second mount of the root alone: /proc and /dev of the installation are not in it.

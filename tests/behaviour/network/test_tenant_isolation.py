@@ -28,7 +28,7 @@ from cluster.proxy.policies.server import NetworkPolicies
 from cluster.proxy.policies.table import PolicyTable
 from cluster.proxy.server import Proxy
 
-pytestmark = pytest.mark.skipif(not command.has_nft(), reason="nftables is not installed")
+needs_nft = pytest.mark.skipif(not command.has_nft(), reason="nftables is not installed")
 Object = dict[str, Any]
 WEB, SECOND, LOCKED, CLIENT, TENANT_POD = (f"10.16.1.{number}" for number in range(2, 7))
 ADDRESS, TENANT = "10.17.0.5", "t" * 63
@@ -77,6 +77,8 @@ class Node:
         failed = self.services.apply_checked(*objects, service(ADDRESS), endpoints(backend))
         assert self.lab.ask(CLIENT, ADDRESS, 80)[0] == backend
         assert self.lab.ask(CLIENT, WEB, 8080)[0] == WEB
+        if not command.has_nft():  # Policies need nftables. IPVS and iptables do not.
+            return failed
         self.apply_policies(*policies)
         assert self.reaches(LOCKED)
         failed |= self.apply_policies(*policies, DENY_ALL).keys()
@@ -197,6 +199,7 @@ def test_random_valid_objects_never_disturb_another_namespace(node: Node) -> Non
         assert all(each.startswith(f"{TENANT}/") for each in failed)
 
 
+@needs_nft
 def test_a_policy_with_many_exceptions_is_enforced(node: Node) -> None:
     others = [f"10.16.9.{2 * number}/32" for number in range(100)]
     for excepted, is_allowed in ((others, True), ([*others, f"{CLIENT}/32"], False)):
@@ -205,6 +208,7 @@ def test_a_policy_with_many_exceptions_is_enforced(node: Node) -> None:
         assert node.reaches(TENANT_POD) == is_allowed
 
 
+@needs_nft
 def test_an_unforeseen_rejection_affects_only_its_own_object(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -240,6 +244,7 @@ def lab(tmp_path: Any) -> Iterator[Lab]:
     made.close()
 
 
+@needs_nft
 def test_objects_that_are_left_out_get_warning_events(lab: Lab, tmp_path: Any) -> None:
     async def scenario(plane: Plane) -> None:
         await plane.start_server()
