@@ -27,5 +27,5 @@ def test_nodes_on_several_machines_make_an_overlay_unless_the_cloud_has_routes(
 
 def test_a_setting_of_routes_that_is_no_truth_value_is_refused() -> None:
     aws.check({"routes": True})
-    with pytest.raises(ValueError, match="neither true nor false"):
+    with pytest.raises(ValueError, match="routes: expected true or false"):
         aws.check({"routes": "no"})
