@@ -78,7 +78,7 @@ class PodRunner:
         self._seen_s = clock.now()
         self._killer = ContainerKiller(clock, node.runtime, node.handlers, self.wake)
         self._gone = False
-        self._refresh = False
+        self._refresh = True  # An adopted pod must watch its ConfigMaps and Secrets again.
         self._reclaimed = False
         self._settled = False
         self._ending: Ending | None = None
