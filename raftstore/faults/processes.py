@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import pathlib
 import random
@@ -15,16 +16,19 @@ from typing import Any
 
 _PORTS = range(12_000, 32_000)
 """Below those that the system gives to connections: nobody takes one before its server listens."""
+_candidates = itertools.cycle(random.Random().sample(_PORTS, len(_PORTS)))
 
 
 def free_addresses(number: int) -> list[str]:
-    sockets: list[socket.socket] = []
-    while len(sockets) < number:
-        with contextlib.suppress(OSError):  # in use: another one then
-            sockets.append(socket.create_server(("127.0.0.1", random.choice(_PORTS))))
-    addresses = [f"127.0.0.1:{s.getsockname()[1]}" for s in sockets]
-    for s in sockets:
-        s.close()
+    """Return free loopback addresses.
+
+    Calls do not repeat a port: the server that got it earlier may not be listening yet.
+    """
+    addresses: list[str] = []
+    while len(addresses) < number:
+        port = next(_candidates)
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            addresses.append(f"127.0.0.1:{port}")
     return addresses
 
 
