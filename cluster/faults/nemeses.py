@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,8 @@ from actors import control, discovery
 from actors.errors import NotFound
 from cluster.chaos import targets
 from cluster.kubelet.runtimes import power
+
+ELECTION_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True)
@@ -82,9 +85,12 @@ def _picture(target: Target) -> dict[str, Any]:
 
 
 def _leader(target: Target, kind: str) -> str:
-    found = targets.leader(_picture(target), kind)
-    if found is None:
-        raise NotFound(f"no {kind} says that it leads")
+    """Wait for a leader: its lease may have expired during the previous fault."""
+    deadline_s = time.monotonic() + ELECTION_TIMEOUT_S
+    while (found := targets.leader(_picture(target), kind)) is None:
+        if time.monotonic() > deadline_s:
+            raise NotFound(f"no {kind} became the leader within {ELECTION_TIMEOUT_S:g} s")
+        time.sleep(0.1)
     return found
 
 
