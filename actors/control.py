@@ -2,7 +2,7 @@
 
 It spares the CLI a Ray driver (1.4 s and a raylet on the same machine) for `kill` and `down`.
 Verbs: `picture`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
-`configure {name, settings}`, `inject {name, fault, settings, for_s}`, `add {actor}`,
+`configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
 `replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on its machine),
 `stop`. Only the owner of the cluster's folder can connect.
 """

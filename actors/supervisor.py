@@ -18,6 +18,7 @@ from typing import Any, Protocol
 
 from actors.component import ActorSpec, Health
 from actors.errors import ActorError, MachineAway, NotFound
+from actors.injection import Evidence, Injection
 from actors.publishing import Publisher
 from actors.seams import Clock
 from actors.supervision import Phase, Policy, Supervised
@@ -54,8 +55,8 @@ class ActorHandle(Protocol):
         """End it at once, as SIGKILL does."""
         ...
 
-    async def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
-        """Break it in one way for a while: see `actors.injection.inject`."""
+    async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        """Inject a fault: see `actors.injection.inject`."""
         ...
 
 
@@ -156,14 +157,12 @@ class Supervisor:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
         await charge.handle.stop()
 
-    async def inject(
-        self, name: str, fault: str, settings: Mapping[str, Any], for_s: float
-    ) -> None:
-        """Give one actor a fault that ends by itself after `for_s`."""
+    async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
+        """Inject a fault into one actor: see `actors.injection.inject`."""
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
-        await charge.handle.inject(fault, settings, for_s)
+        return await charge.handle.inject(injection)
 
     async def configure(self, name: str, settings: Mapping[str, Any]) -> None:
         """Start an actor again, at once, with other settings of its first component.

@@ -14,6 +14,7 @@ from typing import Any
 
 from actors.component import ActorSpec, Health
 from actors.group import ComponentGroup
+from actors.injection import Evidence, Injection
 from actors.injection.inject import inject
 from actors.seams import Seams
 
@@ -46,8 +47,8 @@ class LocalActor:
             await self._group.stop()
         self._end("killed")
 
-    async def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
-        inject(self._group.seams, fault, settings, for_s, self._group.faults())
+    async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        return await inject(self._group.seams, injection, self._group.faults())
 
     def _end(self, reason: str) -> None:
         if not self._ended.done():

@@ -29,6 +29,7 @@ from actors.group import ComponentGroup
 from actors.hosts import priority, ray_cluster, ray_head, ray_process
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.ray_process import Place
+from actors.injection import Evidence, Injection
 from actors.injection.inject import inject_from_thread
 from actors.log_file import log_to_file
 from actors.placement import Machine, find
@@ -149,9 +150,10 @@ class RayActor:
         with contextlib.suppress(RayError, ValueError):
             ray.kill(self._handle, no_restart=True)
 
-    async def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
-        call = self._handle.__ray_call__  # also of an actor that an older version started
-        await _call(call, inject_from_thread, fault, dict(settings), for_s)
+    async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        call = self._handle.__ray_call__
+        evidence: dict[str, Evidence] = await _call(call, inject_from_thread, injection)
+        return evidence
 
     async def _kill_elsewhere(self) -> None:
         """A paused process would not obey Ray. A machine that does not answer has lost it."""
@@ -286,9 +288,11 @@ class SupervisorShell:
             case "restart":
                 return await self._supervisor.restart(str(request["name"]))
             case "inject":
-                fault, settings = str(request["fault"]), dict(request["settings"])
-                for_s = float(request["for_s"])
-                return await self._supervisor.inject(str(request["name"]), fault, settings, for_s)
+                injection = Injection(
+                    str(request["fault"]), dict(request["settings"]), float(request["for_s"]),
+                    str(request.get("id", "")), bool(request.get("dry_run")),
+                )  # fmt: skip
+                return await self._supervisor.inject(str(request["name"]), injection)
             case "call":
                 machine = Machine.pinned(self._supervisor.host(str(request["name"])))
                 function, arguments = str(request["function"]), list(request["arguments"])

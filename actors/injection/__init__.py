@@ -1,4 +1,46 @@
-"""Faults that a running component can be given, each for a limited time."""
+"""Faults that can be injected into a running component, each for a limited time.
+
+A component offers faults of its own through a method `faults() -> Mapping[str, Fault]`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
 
 REPLY_S = 0.5
-"""A fault that stops or ends a process waits this long, so that the process can answer first."""
+"""A fault that stops or kills a process waits this long, so that the process can reply first."""
+
+Undo = Callable[[], Awaitable[None] | None]
+Evidence = dict[str, float]
+"""The observed effects of a fault, keyed by a phrase for reports: `{"packets dropped": 12}`."""
+
+
+@dataclass
+class Injection:
+    """One request to inject a fault, and the effects that were observed since."""
+
+    fault: str
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    for_s: float = 0.0
+    id: str = ""
+    """Names the injection in later requests for its evidence or its removal."""
+    dry_run: bool = False
+    """Only check that the fault can work here."""
+    observed: Evidence = field(default_factory=lambda: defaultdict(int))
+    """Counts effects on the target, never the steps taken to set the fault up."""
+    measure: Callable[[], None] | None = None
+    """Updates `observed`. Called whenever evidence is requested, and before the fault ends."""
+
+
+@dataclass(frozen=True)
+class Fault:
+    """Both functions may be coroutine functions, and raise ActorError with the cause."""
+
+    begin: Callable[[Injection], Undo | Awaitable[Undo]]
+    """Starts the fault and returns the function that ends it. If it raises, nothing is left."""
+    check: Callable[[Injection], Awaitable[None] | None] = lambda _injection: None
+    """Raises if the fault cannot work on this host or target. It changes nothing. It is called for
+    dry runs and before each `begin`."""

@@ -11,14 +11,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, cast
 
-from actors.injection import REPLY_S
+from actors.injection import REPLY_S, Evidence
 from actors.seams.disk import SystemFile
 
 SECTOR_BYTES = 512
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class DiskFault:
+    observed: Evidence
     delay_s: float = 0.0
     """How much longer making data durable takes."""
     full: bool = False
@@ -57,8 +58,11 @@ class DiskFaults:
                 time.sleep(max(0.0, self._replied_s - time.monotonic()))
                 self._write(file, *torn)
                 _end()
-            flipped = any(fault.flipped_bits for fault in self._faults)
-            self._write(file, offset, _flipped(data) if flipped else data)
+            for fault in [*self._faults]:
+                if fault.flipped_bits:
+                    fault.observed["writes damaged"] += 1
+                    data = _flipped(data)
+            self._write(file, offset, data)
 
         def allocate(file: SystemFile, size_bytes: int) -> None:
             self._before_write()
@@ -75,13 +79,17 @@ class DiskFaults:
 
     def _before_sync(self) -> None:
         for fault in [*self._faults]:
+            fault.observed["syncs delayed"] += fault.delay_s > 0
             time.sleep(fault.delay_s)
             if fault.failing:
+                fault.observed["syncs failed"] += 1
                 raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     def _before_write(self) -> None:
-        if any(fault.full for fault in self._faults):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        for fault in [*self._faults]:
+            if fault.full:
+                fault.observed["writes refused"] += 1
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 def _torn(offset: int, data: bytes) -> tuple[int, bytes] | None:

@@ -1,179 +1,114 @@
-"""Breaks a running component on request, and mends it again after a given time.
+"""Injects faults into a running component, collects their evidence and ends them on time.
 
-It runs inside the component's own process. Every fault ends there by itself, so nothing
-stays broken when whoever asked has died. A fault shadows single methods of the seams: production
-code has no hooks, and pays nothing.
+This code runs in the component's own process. Every fault ends there by itself, so nothing stays
+broken when the caller has died. A fault shadows single methods of the seams: production code has no
+hooks and pays nothing.
 """
 
 from __future__ import annotations
 
 import asyncio
+import inspect
 import itertools
 import logging
-import os
-import resource
-import subprocess
-import sys
-import time
-from collections.abc import Callable, Mapping
-from concurrent.futures import Future
-from typing import Any
+from collections import OrderedDict
+from collections.abc import Awaitable, Mapping
+from typing import Any, TypeVar
 
 from actors.errors import ActorError
-from actors.injection import REPLY_S, ray_daemons
-from actors.injection.disk import DiskFault, DiskFaults
-from actors.injection.links import LinkFaults, LinkRule
+from actors.injection import Evidence, Fault, Injection, Undo, process_faults
 from actors.seams import Seams
+from actors.tasks import Tasks
 
 log = logging.getLogger(__name__)
 
-Settings = Mapping[str, Any]
-Undo = Callable[[], None]
-Own = Mapping[str, Callable[[Settings], Undo]]
-"""Faults that components have of their own: what their `faults` returns, if they have it."""
+T = TypeVar("T")
+Own = Mapping[str, Fault]
 HEAL = "heal"
-"""Ends all faults of the component at once, but for those that end by their own processes."""
-_active: dict[int, tuple[str, Undo]] = {}
+"""Not a fault: ends the active faults whose id starts with the request's id."""
+EVIDENCE = "evidence"
+"""Not a fault: returns the evidence of the faults whose id starts with the request's id."""
+RESPONSE_TIMEOUT_S = 25.0
+FINISHED_MAX = 1000
+"""The number of finished injections whose evidence is kept."""
+
+_active: dict[int, tuple[Injection, Undo]] = {}
+_finished: OrderedDict[str, Evidence] = OrderedDict()
 _numbers = itertools.count()
-ANSWER_S = 10.0
 
 
-def inject_from_thread(actor: Any, fault: str, settings: Settings, for_s: float) -> None:
-    """As `inject`, into a shell's components, which run in the event loop of another thread."""
+def inject_from_thread(actor: Any, injection: Injection) -> dict[str, Evidence]:
+    """Call `inject` in the event loop of a Ray actor's components, from another thread."""
     group = getattr(actor, "_group", None)
     if group is None or group.loop is None:
-        raise ActorError("it has not started yet")
-    done: Future[None] = Future()
-
-    def work() -> None:
-        try:
-            inject(group.seams, fault, settings, for_s, group.faults())
-            done.set_result(None)
-        except Exception as error:
-            done.set_exception(error)
-
-    group.loop.call_soon_threadsafe(work)
-    done.result(ANSWER_S)
+        raise ActorError("the component has not started yet")
+    work = inject(group.seams, injection, group.faults())
+    return asyncio.run_coroutine_threadsafe(work, group.loop).result(RESPONSE_TIMEOUT_S)
 
 
-def inject(
-    seams: Seams, fault: str, settings: Settings, for_s: float, own: Own | None = None
-) -> None:
-    """Give the components that run with these seams, in this event loop, a fault for a while.
+async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> dict[str, Evidence]:
+    """Inject a fault into the components that use these seams and this event loop.
 
-    Raises ActorError if there is no such fault.
+    Returns evidence by id for `EVIDENCE` and `HEAL`. Raises ActorError if the fault is unknown or
+    cannot work here.
     """
-    own = own or {}
-    if fault == HEAL:
-        for number in [*_active]:
-            _end(number)
-        return
-    if fault not in {**FAULTS, **own}:
-        known = ", ".join(sorted({**FAULTS, **own}))
-        raise ActorError(f"no fault named {fault!r}; there are: {known}")
-    log.warning("fault for %.1f s: %s %s", for_s, fault, dict(settings))
+    if injection.fault == HEAL:
+        for number, (active, _) in [*_active.items()]:
+            if active.id.startswith(injection.id):
+                await _end(number)
+    if injection.fault in (HEAL, EVIDENCE):
+        return _evidence(injection.id)
+    faults = {**process_faults.faults(seams), **(own or {})}
+    if (fault := faults.get(injection.fault)) is None:
+        known = ", ".join(sorted(faults))
+        raise ActorError(f"no fault named {injection.fault!r}; there are: {known}")
+    await _awaited(fault.check(injection))
+    if not injection.dry_run:
+        await _begin(fault, injection)
+    return {}
+
+
+async def _begin(fault: Fault, injection: Injection) -> None:
+    text = "injecting fault %s for %.1f s: %s"
+    log.warning(text, injection.fault, injection.for_s, dict(injection.settings))
+    undo: Undo = await _awaited(fault.begin(injection))
     number = next(_numbers)
-    begun = own[fault](settings) if fault in own else FAULTS[fault](seams, settings, for_s)
-    _active[number] = fault, begun
-    asyncio.get_running_loop().call_later(for_s, _end, number)
+    _active[number] = injection, undo
+
+    def expire() -> None:
+        if number in _active:
+            Tasks().run("end of a fault", _end(number), injection.fault)
+
+    asyncio.get_running_loop().call_later(injection.for_s, expire)
 
 
-def _end(number: int) -> None:
-    if number in _active:
-        fault, undo = _active.pop(number)
-        undo()
-        log.warning("fault over: %s", fault)
+async def _end(number: int) -> None:
+    if number not in _active:
+        return
+    injection, undo = _active.pop(number)
+    _finished[injection.id] = injection.observed
+    if len(_finished) > FINISHED_MAX:
+        _finished.popitem(last=False)
+    try:
+        _measure(injection)
+    finally:
+        await _awaited(undo())
+    log.warning("fault %s has ended", injection.fault)
 
 
-def _links(seams: Seams, settings: Settings, _for_s: float) -> Undo:
-    """Settings: `to` (addresses), and what `LinkRule` has."""
-    addresses = frozenset(_address(text) for text in settings["to"])
-    values = {name: value for name, value in settings.items() if name != "to"}
-    return LinkFaults.of(seams.network).add(LinkRule(addresses, **values))
+def _evidence(prefix: str) -> dict[str, Evidence]:
+    found = dict(_finished)
+    for injection, _ in _active.values():
+        if injection.id.startswith(prefix):
+            _measure(injection)
+            found[injection.id] = injection.observed
+    return {name: dict(each) for name, each in found.items() if name and name.startswith(prefix)}
 
 
-def _address(text: str) -> tuple[str, int]:
-    host, _, port = text.rpartition(":")
-    return host, int(port)
+def _measure(injection: Injection) -> None:
+    if injection.measure is not None:
+        injection.measure()
 
 
-def _disk(_seams: Seams, settings: Settings, _for_s: float) -> Undo:
-    """Settings: what `DiskFault` has."""
-    return DiskFaults.of_process().add(DiskFault(**settings))
-
-
-def _clock(seams: Seams, settings: Settings, _for_s: float) -> Undo:
-    """Settings: `ahead_s`, by which the clock on the wall is wrong, and `drift`, by which it runs
-    too fast."""
-    ahead_s, drift = float(settings["ahead_s"]), float(settings.get("drift", 0))
-    clock, begun_s = seams.clock, time.monotonic()
-
-    def wall() -> float:
-        return time.time() + ahead_s + drift * (time.monotonic() - begun_s)
-
-    setattr(clock, "wall", wall)  # noqa: B010 - shadows the method
-    return lambda: vars(clock).pop("wall", None)
-
-
-def _pause(_seams: Seams, _settings: Settings, for_s: float) -> Undo:
-    """SIGSTOP, then SIGCONT by a process of its own."""
-    script = f"( sleep {REPLY_S}; kill -STOP $0; sleep $1; kill -CONT $0 ) >/dev/null 2>&1 &"
-    arguments = [str(os.getpid()), str(for_s)]
-    subprocess.run(["sh", "-c", script, *arguments], check=True, start_new_session=True)
-    return _nothing
-
-
-def _cpu(_seams: Seams, settings: Settings, for_s: float) -> Undo:
-    """Settings: `processes` that keep one core busy each, on the component's machine."""
-    for _ in range(int(settings["processes"])):
-        _beside(["sh", "-c", "while :; do :; done"], for_s)
-    return _nothing
-
-
-def _memory(_seams: Seams, settings: Settings, for_s: float) -> Undo:
-    """Settings: `bytes` that a process on the component's machine uses."""
-    script = "import sys, time; held = b'x' * int(sys.argv[1]); time.sleep(1e6)"
-    _beside([sys.executable, "-c", script, str(int(settings["bytes"]))], for_s)
-    return _nothing
-
-
-def _descriptors(_seams: Seams, _settings: Settings, _for_s: float) -> Undo:
-    """The process can open no more files and connections than it has now."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    os.close(lowest_free := os.dup(0))
-    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest_free, hard))
-    return lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-
-
-def _raylet(_seams: Seams, _settings: Settings, for_s: float) -> Undo:
-    """Its raylet is killed, and with it all components of the machine."""
-    ray_daemons.kill_raylet(for_s)
-    return _nothing
-
-
-def _ray_head(_seams: Seams, _settings: Settings, for_s: float) -> Undo:
-    """Ray's head is killed, if it is on the component's machine."""
-    ray_daemons.kill_head(for_s)
-    return _nothing
-
-
-def _beside(command: list[str], for_s: float) -> None:
-    """Run it until the time is up, whatever becomes of this process.
-
-    It is an ordinary program, without the priority that the control plane has.
-    """
-    own = os.getpriority(os.PRIO_PROCESS, 0)
-    ordinary = ["nice", "-n", str(max(0, -own))]
-    limited = [*ordinary, "timeout", "--kill-after=1", str(for_s), *command]
-    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *limited]
-    subprocess.run(shell, check=True, start_new_session=True)
-
-
-def _nothing() -> None:
-    """It ends by itself."""
-
-
-FAULTS: dict[str, Callable[[Seams, Settings, float], Undo]] = {
-    "links": _links, "disk": _disk, "clock": _clock, "pause": _pause, "cpu": _cpu,
-    "memory": _memory, "descriptors": _descriptors, "raylet": _raylet, "ray-head": _ray_head,
-}  # fmt: skip
+async def _awaited(result: T | Awaitable[T]) -> T:
+    return await result if inspect.isawaitable(result) else result

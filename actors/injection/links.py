@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 from weakref import WeakSet
 
+from actors.injection import Evidence
 from actors.injection.impairment import Impairment
 from actors.injection.relay import Relay
 from actors.seams.network import Network, ProtocolFactory
@@ -34,9 +35,12 @@ class LinkRule(Impairment):
     """For links to these addresses, which share the bandwidth. A piece is lost once at most."""
 
     to: frozenset[Address]
+    observed: Evidence
 
     def late_s(self, randomness: random.Random) -> float:
         lost = randomness.random() < self.loss
+        self.observed["segments lost and resent"] += lost
+        self.observed["segments delayed"] += bool(self.delay_s or self.jitter_s or self.bytes_per_s)
         return self.latency_s(randomness) + lost * RETRANSMISSION_S
 
 
@@ -69,10 +73,12 @@ class LinkFaults:
 
         self._rules.append(rule)
         try:
-            end_connections(rule.to)
+            closed = end_connections(rule.to)
         except BaseException:
             undo()
             raise
+        if rule.cut:
+            rule.observed["connections cut"] += closed
         return undo
 
     def rules(self, address: Address) -> list[LinkRule]:
@@ -88,6 +94,8 @@ class LinkFaults:
         server_name: str | None = None,
     ) -> tuple[asyncio.Transport, Any]:
         address = (host, port)
+        for rule in self.rules(address):
+            rule.observed["connection attempts blocked"] += rule.cut
         while any(rule.cut for rule in self.rules(address)):
             self._changed.clear()
             await self._changed.wait()
@@ -183,16 +191,20 @@ class SlowLink(Relay):
         return self._out.size_bytes + self._transport.get_write_buffer_size()
 
 
-def end_connections(addresses: frozenset[Address]) -> None:
-    """End those that this process has opened to these addresses."""
+def end_connections(addresses: frozenset[Address]) -> int:
+    """Shut down this process's connections to these addresses, and return their number."""
+    closed = 0
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(OSError):
             if stat.S_ISSOCK(os.fstat(int(name)).st_mode):
-                _end_if_to(addresses, socket.socket(fileno=os.dup(int(name))))
+                closed += _end_if_to(addresses, socket.socket(fileno=os.dup(int(name))))
+    return closed
 
 
-def _end_if_to(addresses: frozenset[Address], connection: socket.socket) -> None:
+def _end_if_to(addresses: frozenset[Address], connection: socket.socket) -> bool:
     with connection:
         over_ip = connection.family in (socket.AF_INET, socket.AF_INET6)
-        if over_ip and connection.getpeername()[:2] in addresses:
+        matches = over_ip and connection.getpeername()[:2] in addresses
+        if matches:
             connection.shutdown(socket.SHUT_RDWR)
+        return matches

@@ -55,6 +55,12 @@ class Daemon:
     def is_like(self, other: Daemon) -> bool:
         return self.words[:1] == other.words[:1] and self.session == other.session
 
+    def is_running(self) -> bool:
+        try:
+            return _read(self.pid, "cmdline") == self.words
+        except OSError:
+            return False
+
     def start_again(self) -> None:
         """Unless somebody has."""
         if not any(self.is_like(other) for other in _daemons()):
@@ -83,11 +89,11 @@ def _daemons() -> Iterator[Daemon]:
 
 def kill_raylet(for_s: float) -> None:
     """That of this process: nothing runs on its machine until it is back."""
-    _kill(_own_raylet(), for_s)
+    kill(_own_raylet(), for_s)
 
 
-def kill_head(for_s: float) -> None:
-    """Raises ActorError if it is on another machine, or would forget everything."""
+def local_head() -> Daemon:
+    """Return Ray's head. Raises ActorError if it is on another host or would lose its data."""
     own = _own_raylet()
     for each in _daemons():
         program = os.path.basename(each.words[0]) if each.words else ""
@@ -100,14 +106,14 @@ def kill_head(for_s: float) -> None:
             "Ray's head has its data in memory only: its loss would end the Ray cluster. Start it "
             "with RAY_gcs_storage=rocksdb and RAY_gcs_storage_path=FOLDER in its environment"
         )
-    _kill(each, for_s)
+    return each
 
 
 def _own_raylet() -> Daemon:
     return Daemon.of(int(os.environ["RAY_RAYLET_PID"]))
 
 
-def _kill(daemon: Daemon, for_s: float) -> None:
+def kill(daemon: Daemon, for_s: float) -> None:
     """By a process that is nobody's child: Ray ends those of its workers."""
     program = [sys.executable, "-m", __name__, str(daemon.pid), str(for_s)]
     shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *program]

@@ -8,7 +8,6 @@ import errno
 import logging
 import platform
 import ssl
-from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from functools import partial
 from typing import Any, cast
@@ -16,6 +15,7 @@ from typing import Any, cast
 from actors import settings as component_settings
 from actors.component import Config, Health
 from actors.followed_file import FollowedFile
+from actors.injection import Fault
 from actors.seams import Seams
 from actors.tasks import Tasks
 from actors.tls import server_context
@@ -47,7 +47,7 @@ from cluster.apiserver.fairness import bootstrap as flows
 from cluster.apiserver.fairness.dangling import DanglingConditions
 from cluster.apiserver.handlers.component_statuses import ComponentStatuses
 from cluster.apiserver.identity_lease import IdentityLease
-from cluster.apiserver.injection.faults import ApiFaults, Undo
+from cluster.apiserver.injection.faults import ApiFaults
 from cluster.apiserver.kubelet_client import KubeletClient
 from cluster.apiserver.membership import REFRESH_S, Membership
 from cluster.apiserver.metrics import Metrics
@@ -462,9 +462,9 @@ class ApiServer:
 
     # -- the rest of the component protocol --------------------------------------------------
 
-    def faults(self) -> dict[str, Callable[[Mapping[str, Any]], Undo]]:
-        """Those for its clients: see `cluster.apiserver.injection`."""
-        return {"api": self._faults.begin}
+    def faults(self) -> dict[str, Fault]:
+        """Return the API faults that can be injected: see `cluster.apiserver.injection`."""
+        return {"api": Fault(self._faults.begin)}
 
     def _problems(self) -> list[str]:
         return [f"{name}: {p}" for name, check in self._checks().items() if (p := check())]

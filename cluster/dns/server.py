@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import dnslib
 
 from actors.component import Config, Health
+from actors.injection import Fault
 from actors.seams import Seams
 from actors.seams.network import Listener
 from actors.settings import read
@@ -19,7 +20,7 @@ from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.client.problem_events import ProblemEvents
 from cluster.dns import messages, zone
-from cluster.dns.faults import DnsFaults, Undo
+from cluster.dns.faults import DnsFaults
 from cluster.dns.sent_answers import SentAnswers
 from cluster.dns.upstream import NoAnswer, Upstream, servers_of
 from cluster.machinery import ip_families
@@ -261,9 +262,9 @@ class DnsServer:
             await self._events.stop()
             await self._client.close()
 
-    def faults(self) -> dict[str, Callable[[Mapping[str, Any]], Undo]]:
-        """Those for its clients."""
-        return {"dns": self._faults.begin}
+    def faults(self) -> dict[str, Fault]:
+        """Return the DNS faults that can be injected: see `actors.injection`."""
+        return {"dns": Fault(lambda injection: self._faults.begin(injection.settings))}
 
     async def health(self) -> Health:
         ready = bool(self._informers) and all(i.has_synced for i in self._informers)

@@ -12,6 +12,7 @@ from typing import Any
 
 from actors.component import Config, Health
 from actors.errors import ActorError
+from actors.injection import Fault
 from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
@@ -484,9 +485,9 @@ class Kubelet:
         except OSError as error:
             log.warning("the shares of the pods' classes: %s", error)
 
-    def faults(self) -> dict[str, Callable[[Any], Callable[[], None]]]:
-        """Those for its pods. See `actors.injection`."""
-        return {"pids": self._refuse_processes, "pod-links": self._link_faults.begin}
+    def faults(self) -> dict[str, Fault]:
+        """Return the faults that can be injected into pods: see `actors.injection`."""
+        return {"pids": Fault(self._refuse_processes), **self._link_faults.faults()}
 
     def _refuse_processes(self, _settings: Any) -> Callable[[], None]:
         if self._node.groups is None:

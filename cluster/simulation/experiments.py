@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import Any
 
 from actors.errors import ActorError
+from actors.injection import Injection
 from actors.seams.randomness import seeded_randomness
 from cluster.chaos import targets
 from cluster.chaos.actions import Actions
@@ -161,7 +162,9 @@ class SimulatedComponents:
         if requests["user"].startswith(CONTROLLERS):
             requests["user"] = MANAGER
         server = self._world.started_servers[self._machines[name]]
-        undo = server.faults()["api"]({**settings, "requests": requests})
+        undo: Any = server.faults()["api"].begin(
+            Injection("api", {**settings, "requests": requests})
+        )
         await asyncio.sleep(for_s)
         undo()
 

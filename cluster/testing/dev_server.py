@@ -22,6 +22,7 @@ import uvloop
 
 from actors.component import Component
 from actors.errors import ActorError
+from actors.injection import Injection
 from actors.injection.inject import Own, inject
 from actors.seams import system_seams
 from cluster.apiserver.server import ApiServer
@@ -64,19 +65,19 @@ class DevServer:
         if name not in KINDS:
             return f"no component {name!r}; there are: {', '.join(KINDS)}"
         if verb == "inject":
-            return self._inject(name, *more)
+            return await self._inject(name, *more)
         if verb == "stop" and name in self._running:
             await self._running.pop(name).stop()
         elif verb == "start" and name not in self._running:
             await self.start_one(name)
         return ""
 
-    def _inject(self, name: str, fault: str, settings: dict[str, Any], for_s: float) -> str:
+    async def _inject(self, name: str, fault: str, settings: dict[str, Any], for_s: float) -> str:
         if name not in self._running:
             return f"{name} is away"
         own: Own = getattr(self._running[name], "faults", dict)()
         try:
-            inject(self._seams, fault, settings, for_s, own)
+            await inject(self._seams, Injection(fault, settings, for_s), own)
         except ActorError as error:
             return str(error)
         return ""

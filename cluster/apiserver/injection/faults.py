@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
 
 from actors.errors import ActorError
+from actors.injection import Evidence, Injection
 from cluster.apiserver.context import Call, Context, ServedResource
 from cluster.apiserver.injection import rules
 from cluster.apiserver.injection.rules import Rule
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from cluster.apiserver.app import App, Handler
     from cluster.apiserver.handlers.watching import Session
 
-Undo = Callable[[], None]
-
 
 class ApiFaults:
     """Stands before the handlers of one server while it has rules."""
@@ -32,13 +31,13 @@ class ApiFaults:
         self._find, self._open = app.find, context.watches.add
         self._faults: list[Fault] = []
 
-    def begin(self, settings: Mapping[str, Any]) -> Undo:
+    def begin(self, injection: Injection) -> Callable[[], None]:
         """Raises ActorError for settings that cannot be."""
         try:
-            rule = rules.read(settings)
+            rule = rules.read(injection.settings)
         except ValueError as error:
             raise ActorError(str(error)) from None
-        fault = Fault(rule, self._context)
+        fault = Fault(rule, self._context, injection.observed)
         if not self._faults:
             setattr(self._app, "find", self._found)  # noqa: B010 - shadows the method
             setattr(self._context.watches, "add", self._opened)  # noqa: B010
@@ -67,8 +66,8 @@ class ApiFaults:
 class Fault:
     """One rule in force."""
 
-    def __init__(self, rule: Rule, context: Context) -> None:
-        self._rule, self._context = rule, context
+    def __init__(self, rule: Rule, context: Context, observed: Evidence) -> None:
+        self._rule, self._context, self._observed = rule, context, observed
         self._revision = rule.revision or context.feed.revision
         self._held: list[Session] = []
         self._writes = 0
@@ -77,12 +76,14 @@ class Fault:
         for session in [*context.watches]:
             if rule.effect == rules.CUT_WATCHES and self._fits(session.call):
                 session.cut()
+                observed["watches cut"] += 1
             self.opened(session)
 
     def opened(self, session: Session) -> None:
         if self._rule.effect in rules.HOLDING and self._fits(session.call):
             session.hold()
             self._held.append(session)
+            self._observed["watches held"] += 1
 
     def end(self) -> None:
         self._over.set()
@@ -114,6 +115,8 @@ class Fault:
         return share >= 1.0 or self._context.seams.randomness.random() < share
 
     async def _do(self, handler: Handler, call: Call) -> Response | None:
+        if self._rule.effect != rules.OLD_STATE:
+            self._observed["requests hit"] += 1
         match self._rule.effect:
             case rules.ERROR:
                 raise _error(self._rule)
@@ -151,6 +154,7 @@ class Fault:
         if query.get("resourceVersion") == ["0"] and not query.get("continue"):
             query["resourceVersion"] = [str(self._revision)]
             query["resourceVersionMatch"] = [EXACT]
+            self._observed["lists served from an old state"] += 1
 
 
 def _error(rule: Rule) -> ApiError:

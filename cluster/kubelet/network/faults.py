@@ -13,6 +13,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from actors.errors import ActorError
+from actors.injection import Fault
 from actors.seams import Randomness
 from cluster.kubelet.network import node_network, packet_rules
 from cluster.kubelet.network.node_network import NodeNetwork
@@ -37,6 +38,9 @@ class PodLinkFaults:
         self._data_dir, self._randomness = data_dir, randomness
         self._rules: list[PacketRule] = []
         self._shaper: Shaper | None = None
+
+    def faults(self) -> dict[str, Fault]:
+        return {"pod-links": Fault(lambda injection: self.begin(injection.settings))}
 
     def begin(self, settings: Mapping[str, Any]) -> Callable[[], None]:
         """Settings: what `PacketRule` has, with addresses as texts. Raises ActorError."""

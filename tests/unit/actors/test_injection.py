@@ -18,6 +18,7 @@ from patience import eventually
 from actors.component import ActorSpec
 from actors.errors import ActorError
 from actors.hosts.local import LocalActor
+from actors.injection import Injection
 from actors.injection.inject import HEAL, inject
 from actors.injection.links import LinkRule
 from actors.seams import Seams, system_seams
@@ -56,8 +57,8 @@ def write(file: File) -> None:
     file.sync()
 
 
-def heal(seams: Seams) -> None:
-    inject(seams, HEAL, {}, 0)
+async def heal(seams: Seams) -> None:
+    await inject(seams, Injection(HEAL, {}, 0))
 
 
 def test_a_cut_ends_connections_and_new_ones_wait_until_it_is_over(seams: Seams) -> None:
@@ -65,12 +66,12 @@ def test_a_cut_ends_connections_and_new_ones_wait_until_it_is_over(seams: Seams)
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         _, first = await seams.network.connect("127.0.0.1", listener.port, Heard)
         settings = {"cut": True, "to": [f"127.0.0.1:{listener.port}"]}
-        inject(seams, "links", settings, LONG_S)
+        await inject(seams, Injection("links", settings, LONG_S))
         await first.lost.wait()
         again = asyncio.ensure_future(seams.network.connect("127.0.0.1", listener.port, Heard))
         await asyncio.sleep(0)
         assert not again.done()
-        heal(seams)
+        await heal(seams)
         transport, second = await again
         transport.write(b"hello")
         assert await second.data.get() == b"hello"
@@ -84,7 +85,7 @@ def test_a_slow_link_delivers_everything_late_and_in_order(seams: Seams) -> None
     async def play() -> None:
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         settings = {"delay_s": 0.05, "jitter_s": 0.05, "to": [f"127.0.0.1:{listener.port}"]}
-        inject(seams, "links", settings, LONG_S)
+        await inject(seams, Injection("links", settings, LONG_S))
         transport, heard = await seams.network.connect("127.0.0.1", listener.port, Heard)
         begun_s = time.monotonic()
         for number in range(20):
@@ -95,14 +96,14 @@ def test_a_slow_link_delivers_everything_late_and_in_order(seams: Seams) -> None
         assert found == b"".join(b"%02d" % number for number in range(20))
         assert time.monotonic() - begun_s >= 0.1  # there and back
         transport.close()
-        heal(seams)
+        await heal(seams)
         await listener.close()
 
     asyncio.run(play())
 
 
 def test_pieces_on_a_narrow_link_wait_for_those_before_them() -> None:
-    rule = LinkRule(frozenset(), bytes_per_s=100)
+    rule = LinkRule(frozenset(), {}, bytes_per_s=100)
     assert [rule.queue(50, "out", now_s=0) for _ in range(3)] == [0.5, 1.0, 1.5]
     assert rule.queue(50, "in", now_s=0) == 0.5
     assert rule.queue(50, "out", now_s=10) == 0.5
@@ -112,11 +113,11 @@ def test_what_waits_on_a_narrow_link_arrives_when_the_fault_ends(seams: Seams) -
     async def play() -> None:
         listener = await seams.network.listen("127.0.0.1", 0, Echo)
         settings = {"bytes_per_s": 1 / LONG_S, "to": [f"127.0.0.1:{listener.port}"]}
-        inject(seams, "links", settings, LONG_S)
+        await inject(seams, Injection("links", settings, LONG_S))
         transport, heard = await seams.network.connect("127.0.0.1", listener.port, Heard)
         transport.write(b"hello")
         assert transport.get_write_buffer_size() == 5
-        heal(seams)
+        await heal(seams)
         assert await heard.data.get() == b"hello"
         transport.close()
         await listener.close()
@@ -126,7 +127,7 @@ def test_what_waits_on_a_narrow_link_arrives_when_the_fault_ends(seams: Seams) -
 
 def test_a_fault_ends_by_itself(seams: Seams) -> None:
     async def play() -> None:
-        inject(seams, "clock", {"ahead_s": 3600}, 0.01)
+        await inject(seams, Injection("clock", {"ahead_s": 3600}, 0.01))
         assert seams.clock.wall() > time.time() + 3000
         while seams.clock.wall() > time.time() + 3000:
             await asyncio.sleep(0.01)
@@ -136,10 +137,10 @@ def test_a_fault_ends_by_itself(seams: Seams) -> None:
 
 def test_a_clock_that_runs_too_fast_gets_further_and_further_ahead(seams: Seams) -> None:
     async def play() -> None:
-        inject(seams, "clock", {"ahead_s": 0, "drift": 0.5}, LONG_S)
+        await inject(seams, Injection("clock", {"ahead_s": 0, "drift": 0.5}, LONG_S))
         while seams.clock.wall() < time.time() + 0.02:
             await asyncio.sleep(0.01)
-        inject(seams, HEAL, {}, 0)
+        await inject(seams, Injection(HEAL, {}, 0))
         assert seams.clock.wall() < time.time() + 0.01
 
     asyncio.run(play())
@@ -153,10 +154,10 @@ def test_a_disk_fails_as_disks_do(
 ) -> None:
     async def play() -> None:
         file = seams.disk.open(str(tmp_path / "log"), create=True)
-        inject(seams, "disk", settings, LONG_S)
+        await inject(seams, Injection("disk", settings, LONG_S))
         with pytest.raises(OSError, match=os.strerror(number)):
             write(file)
-        heal(seams)
+        await heal(seams)
         write(file)
         file.close()
 
@@ -165,16 +166,17 @@ def test_a_disk_fails_as_disks_do(
 
 WRITING = """
 import asyncio, sys
+from actors.injection import Injection
 from actors.injection.inject import HEAL, inject
 from actors.seams import system_seams
 
 async def play():
     seams, kind = system_seams(), sys.argv[2]
     file = seams.disk.open(sys.argv[1], create=True)
-    inject(seams, "disk", {kind: True}, 30)
+    await inject(seams, Injection("disk", {kind: True}, 30))
     file.write_at(100, b"x" * 300)
     file.write_at(400, b"y" * 2000)
-    inject(seams, HEAL, {}, 0)
+    await inject(seams, Injection(HEAL, {}, 0))
 
 asyncio.run(play())
 """
@@ -208,19 +210,20 @@ def test_a_damaging_disk_has_one_wrong_bit_in_every_write(tmp_path: Path) -> Non
 
 IMPORTANT = """
 import asyncio, os
+from actors.injection import Injection
 from actors.injection.inject import inject
 from actors.seams import system_seams
 
 async def play():
     os.setpriority(os.PRIO_PROCESS, 0, -10)
-    inject(system_seams(), "cpu", {"processes": 1}, 30)
+    await inject(system_seams(), Injection("cpu", {"processes": 1}, 30))
 
 asyncio.run(play())
 """
 
 
 TELLING = """#!/bin/sh
-case "$2" in while*) nice > {} ;; *) exec /bin/sh "$@" ;; esac
+case "$2" in *while*) nice > {} ;; *) exec /bin/sh "$@" ;; esac
 """
 """Tells its priority instead of being busy."""
 
@@ -237,16 +240,17 @@ def test_busy_processes_do_not_have_the_priority_of_the_control_plane(tmp_path: 
 
 FULL = """
 import asyncio, socket
+from actors.injection import Injection
 from actors.injection.inject import HEAL, inject
 from actors.seams import system_seams
 
 async def play():
-    inject(system_seams(), "descriptors", {}, 30)
+    await inject(system_seams(), Injection("descriptors", {}, 30))
     try:
         socket.socket()
     except OSError as error:
         print(error.strerror)
-    inject(system_seams(), HEAL, {}, 0)
+    await inject(system_seams(), Injection(HEAL, {}, 0))
     socket.socket().close()
 
 asyncio.run(play())
@@ -262,6 +266,6 @@ def test_an_unknown_fault_is_refused_with_those_that_exist() -> None:
     async def play() -> None:
         actor = LocalActor(ActorSpec("a", "store", ()), system_seams())
         with pytest.raises(ActorError, match="there are: clock, cpu, descriptors, disk, links"):
-            await actor.inject("flood", {}, 1.0)
+            await actor.inject(Injection("flood", {}, 1.0))
 
     asyncio.run(play())

@@ -13,6 +13,7 @@ from api_fixture import RunningApi
 from patience import seconds
 
 from actors.errors import ActorError
+from actors.injection import Injection
 from actors.injection.inject import HEAL, inject
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig, UnknownOutcome
@@ -36,7 +37,7 @@ def fault(
     rule["requests"] = {"user_agent": user_agent, **rule.get("requests", {})}
 
     async def give(name: str) -> None:
-        inject(system_seams(), name, rule, 3600.0, api.server.faults())
+        await inject(system_seams(), Injection(name, rule, 3600.0), api.server.faults())
 
     api.call(give("api"))
     try:

@@ -12,6 +12,7 @@ import dnslib
 import pytest
 from patience import seconds
 
+from actors.injection import Injection
 from actors.seams import system_seams
 from cluster.dns import zone
 from cluster.dns.faults import DnsFaults
@@ -80,11 +81,11 @@ def test_chosen_names_fail_while_a_fault_lasts() -> None:
         failing = {"names": ["*.NS.svc.cluster.local"], "share": 1.0, "delay_s": 0.0}
         codes = dnslib.RCODE
         assert (await ask(server, "db.ns.svc.cluster.local")).header.rcode == codes.NOERROR
-        undo = server.faults()["dns"]({"effect": "SERVFAIL", **failing})
+        undo = server.faults()["dns"].begin(Injection("dns", {"effect": "SERVFAIL", **failing}))
         assert (await ask(server, "db.ns.svc.cluster.local")).header.rcode == codes.SERVFAIL
         assert (await ask(server, "no.other.svc.cluster.local")).header.rcode == codes.NXDOMAIN
         undo()
-        silent = server.faults()["dns"]({"effect": "NoAnswer", **failing})
+        silent = server.faults()["dns"].begin(Injection("dns", {"effect": "NoAnswer", **failing}))
         with pytest.raises(TimeoutError):
             await ask(server, "db.ns.svc.cluster.local", timeout_s=0.1)
         silent()

@@ -1,0 +1,225 @@
+"""The faults that every component offers: they act on its process, its seams or its host."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import os
+import resource
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from actors.injection import REPLY_S, Fault, Injection, Undo, ray_daemons
+from actors.injection.disk import DiskFault, DiskFaults
+from actors.injection.links import LinkFaults, LinkRule
+from actors.seams import Seams
+
+TICK_S = 0.02
+_CPU_FIELDS, _RESIDENT_FIELD, _GROUP_FIELD = slice(11, 13), 21, 2
+"""Positions in /proc/PID/stat, counted from the field after the command's name."""
+
+
+def faults(seams: Seams) -> dict[str, Fault]:
+    return {
+        "links": Fault(partial(_links, seams)),
+        "clock": Fault(partial(_clock, seams)),
+        "disk": Fault(_disk),
+        "pause": Fault(_pause),
+        "cpu": Fault(_cpu),
+        "memory": Fault(_memory),
+        "descriptors": Fault(_descriptors),
+        "raylet": Fault(_raylet),
+        "ray-head": Fault(_ray_head, check=_check_ray_head),
+    }
+
+
+def _links(seams: Seams, injection: Injection) -> Undo:
+    """Settings: `to` (addresses) and the fields of `LinkRule`."""
+    values = dict(injection.settings)
+    addresses = frozenset(_address(text) for text in values.pop("to"))
+    return LinkFaults.of(seams.network).add(LinkRule(addresses, injection.observed, **values))
+
+
+def _address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    return host, int(port)
+
+
+def _disk(injection: Injection) -> Undo:
+    """Settings: the fields of `DiskFault`."""
+    return DiskFaults.of_process().add(DiskFault(injection.observed, **injection.settings))
+
+
+def _clock(seams: Seams, injection: Injection) -> Undo:
+    """Settings: `ahead_s`, the offset of the wall clock, and `drift`, its relative rate error."""
+    ahead_s, drift = float(injection.settings["ahead_s"]), float(injection.settings.get("drift", 0))
+    clock, begun_s = seams.clock, time.monotonic()
+
+    def wall() -> float:
+        return time.time() + ahead_s + drift * (time.monotonic() - begun_s)
+
+    def measure() -> None:
+        injection.observed["seconds of clock offset"] = round(abs(clock.wall() - time.time()), 3)
+
+    def undo() -> None:
+        if vars(clock).get("wall") is wall:
+            del vars(clock)["wall"]
+
+    setattr(clock, "wall", wall)  # noqa: B010 - shadows the method
+    injection.measure = measure
+    return undo
+
+
+def _pause(injection: Injection) -> Undo:
+    """Have a detached process send SIGSTOP and later SIGCONT. To end it early, call `resume`."""
+    steps = f"sleep {REPLY_S}; kill -STOP $0; sleep $1; kill -CONT $0"
+    script = f"trap 'kill -CONT $0; exit' TERM; {steps}"
+    arguments = [str(os.getpid()), str(injection.for_s)]
+    group = _detach(["timeout", str(injection.for_s + 60), "sh", "-c", script, *arguments])
+    loop, begun_s = asyncio.get_running_loop(), time.monotonic()
+    last_tick_s, longest_gap_s = begun_s, 0.0
+    timer: asyncio.TimerHandle
+
+    def measure() -> None:
+        nonlocal last_tick_s, longest_gap_s
+        now_s = time.monotonic()
+        last_tick_s, longest_gap_s = now_s, max(longest_gap_s, now_s - last_tick_s)
+        if longest_gap_s >= min(injection.for_s * 0.9, 1.0):
+            injection.observed["seconds without running"] = round(longest_gap_s, 2)
+
+    def tick() -> None:
+        nonlocal timer
+        measure()
+        timer = loop.call_later(TICK_S, tick)
+
+    async def undo() -> None:
+        # A short pause may not have begun yet. An early end must not leave a late SIGCONT behind.
+        if time.monotonic() - begun_s >= injection.for_s:
+            await asyncio.sleep(2 * REPLY_S)
+        group.kill()
+        timer.cancel()
+
+    timer = loop.call_later(TICK_S, tick)
+    injection.measure = measure
+    return undo
+
+
+def resume(pid: int) -> None:
+    """Continue a paused component. It cannot do that itself, so this runs in another process."""
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGCONT)
+
+
+def _cpu(injection: Injection) -> Undo:
+    """Settings: the number of `processes` that each keep a core of the host busy."""
+    script = 'i=0; while [ $i -lt "$0" ]; do while :; do :; done & i=$((i+1)); done; wait'
+    group = _beside(["sh", "-c", script, str(int(injection.settings["processes"]))], injection)
+
+    def used_s(fields: list[str]) -> float:
+        return sum(map(int, fields[_CPU_FIELDS])) / os.sysconf("SC_CLK_TCK")
+
+    injection.measure = partial(_record_peak, injection, "CPU seconds used", group, used_s)
+    return group.kill
+
+
+def _memory(injection: Injection) -> Undo:
+    """Settings: the `bytes` that a process on the component's host allocates."""
+    script = "import sys, time; held = b'x' * int(sys.argv[1]); time.sleep(1e6)"
+    size = str(int(injection.settings["bytes"]))
+    group = _beside([sys.executable, "-c", script, size], injection)
+
+    def resident_mib(fields: list[str]) -> float:
+        return int(fields[_RESIDENT_FIELD]) * resource.getpagesize() / 2**20
+
+    injection.measure = partial(_record_peak, injection, "MiB held", group, resident_mib)
+    return group.kill
+
+
+def _record_peak(
+    injection: Injection, what: str, group: ProcessGroup, value: Callable[[list[str]], float]
+) -> None:
+    total = round(sum(map(value, group.members())), 2)
+    injection.observed[what] = max(injection.observed[what], total)
+
+
+def _descriptors(injection: Injection) -> Undo:
+    """Keep the process from opening more files and connections than it has now."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    os.close(lowest_free := os.dup(0))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (lowest_free, hard))
+    try:
+        os.close(os.dup(0))
+    except OSError as error:
+        injection.observed["test opens refused"] += error.errno == errno.EMFILE
+    return lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+def _raylet(injection: Injection) -> Undo:
+    """Kill the component's raylet, and with it all components on the host."""
+    ray_daemons.kill_raylet(injection.for_s)
+    return _nothing
+
+
+def _check_ray_head(_injection: Injection) -> None:
+    ray_daemons.local_head()
+
+
+def _ray_head(injection: Injection) -> Undo:
+    head = ray_daemons.local_head()
+    ray_daemons.kill(head, injection.for_s)
+
+    def measure() -> None:
+        injection.observed["Ray heads exited"] = int(not head.is_running())
+
+    injection.measure = measure
+    return _nothing
+
+
+def _nothing() -> None:
+    """The fault is ended by a detached process."""
+
+
+def _beside(command: list[str], injection: Injection) -> ProcessGroup:
+    """Run a command until the fault ends, without the priority of the control plane."""
+    own = os.getpriority(os.PRIO_PROCESS, 0)
+    limit = ["timeout", "--kill-after=1", str(injection.for_s + REPLY_S)]
+    return _detach(["nice", "-n", str(max(0, -own)), *limit, *command])
+
+
+def _detach(command: list[str]) -> ProcessGroup:
+    """Start a command that outlives this process. It must lead a group, as `timeout` does."""
+    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 & echo $!', "sh", *command]
+    started = subprocess.run(shell, check=True, start_new_session=True, stdout=subprocess.PIPE)
+    return ProcessGroup(int(started.stdout))
+
+
+class ProcessGroup:
+    """A detached process with its children."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+        try:
+            self._handle: int | None = os.pidfd_open(pid)  # The pid may be reused after the exit.
+        except ProcessLookupError:
+            self._handle = None
+
+    def members(self) -> Iterator[list[str]]:
+        """Yield the fields of /proc/PID/stat for each process of the group but its leader."""
+        for name in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError), open(f"/proc/{name}/stat", "rb") as file:
+                fields = file.read().rpartition(b")")[2].decode().split()
+                if int(fields[_GROUP_FIELD]) == self._pid != int(name):
+                    yield fields
+
+    def kill(self) -> None:
+        """Send SIGTERM to the leader, `timeout`, which forwards it to the group."""
+        if self._handle is not None:
+            with contextlib.suppress(ProcessLookupError):
+                signal.pidfd_send_signal(self._handle, signal.SIGTERM)
+            os.close(self._handle)
+            self._handle = None
