@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,9 @@ from node_cluster import needs_kubectl, needs_root
 from patience import eventually, timeout
 from volume_cluster import VolumeCluster, claim, of_claim, user
 
+from cluster.kubelet import kubelet
 from cluster.kubelet.runtimes import host_mounts
+from cluster.kubelet.volumes.volume_loop import VolumeLoop
 
 pytestmark = [needs_kubectl, needs_root]
 SNAPSHOT = "snapshot.storage.k8s.io"
@@ -73,7 +76,9 @@ class Driver:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[VolumeCluster]:
     folder = tmp_path_factory.mktemp("cluster")
-    made = VolumeCluster(folder, csi_folder=str(folder / "csi"))
+    with pytest.MonkeyPatch.context() as patch:  # Kubelets notice resized claims at a resync.
+        patch.setattr(kubelet, "VolumeLoop", partial(VolumeLoop, resync_s=4.0))
+        made = VolumeCluster(folder, csi_folder=str(folder / "csi"))
     made.csi = folder / "csi"
     yield made
     made.close()

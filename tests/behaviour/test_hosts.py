@@ -65,7 +65,7 @@ def test_pods_of_two_machines_reach_each_other_also_after_a_stop(
     image = ["--image=any", "--command", "--", "sh", "-c", WEB.format(sys.executable)]
     for node in nodes:
         name = node["metadata"]["name"]
-        pinned = json.dumps({"spec": {"nodeName": name}})
+        pinned = json.dumps({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 1}})
         first.kubectl("run", f"on-{name}", f"--overrides={pinned}", *image)
     first.kubectl("wait", "--for=condition=Ready", "pod", "--all", timeout())
     first.kubectl("expose", "pod", "on-node-1", "--port=80", "--target-port=8080")

@@ -182,6 +182,25 @@ def test_pods_go_on_while_the_kubelet_restarts_and_end_gracefully(cluster: Clust
     assert not list((Path(cluster.data_dir) / "pods").iterdir())
 
 
+@pytest.mark.parametrize("cluster", ["process"], indirect=True)
+@pytest.mark.parametrize("kind", ["ConfigMap", "Secret"])
+def test_volumes_follow_their_source_after_a_kubelet_restart(cluster: Cluster, kind: str) -> None:
+    name, field = kind.lower(), {"ConfigMap": "data", "Secret": "stringData"}[kind]
+    source = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
+    volume = {"configMap": {"name": name}} if field == "data" else {"secret": {"secretName": name}}
+    mounts = {"volumeMounts": [{"name": "v", "mountPath": "/mnt"}]}
+    command = ("sh", "-c", "while :; do cat /mnt/key; sleep 0.1; done")
+    reader = pod(name, *command, container=mounts, volumes=[{"name": "v"} | volume])
+    cluster.apply(source | {field: {"key": "first\n"}}, reader)
+    cluster.wait(name, "condition=Ready")
+    cluster.restart_kubelet()
+    for value in ("second", "third"):  # The first change can precede the adoption of the pod.
+        cluster.apply(source | {field: {"key": f"{value}\n"}})
+        eventually(lambda v=value: v in cluster.kubectl("logs", name), f"the volume has {value}")
+    assert cluster.get("pod", name)["status"]["containerStatuses"][0]["restartCount"] == 0
+    cluster.kubectl("delete", "pod", name, timeout())
+
+
 def test_a_restarted_kubelet_removes_what_a_dead_one_left_of_a_deleted_pod(
     cluster: Cluster,
 ) -> None:

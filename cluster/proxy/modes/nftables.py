@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from actors.seams import Seams
 from cluster.machinery.endpoints import Backend
 from cluster.netfilter import command
@@ -16,6 +18,9 @@ from cluster.proxy.node_ranges import NodeRanges
 from cluster.proxy.rules import Frontend, Rule
 
 IN_KERNEL = True
+STICKY_MAX = 10_000
+"""Combinations of frontend and endpoint in one Service with session affinity. Each takes two rules,
+which nft loads at about 5,000 per second while the updates of all other Services wait."""
 
 
 def create(seams: Seams, settings: Settings) -> KernelProxy:
@@ -43,14 +48,27 @@ class NftablesRules:
         self._table = Table(ranges.table, table.content(ranges), run, ranges.family)
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> None:
+        if excess := _excess(new):
+            raise OSError(excess)
         gone = services.without_shared(self._objects(old), lambda: self._shared(wanted))
         await self._table.change(gone, self._objects(new), lambda: self._objects(wanted))
 
     async def check(self, rules: Rules) -> str:
-        return await self._table.check(self._objects(rules))
+        return _excess(rules) or await self._table.check(self._objects(rules))
 
     def _objects(self, rules: Rules) -> Objects:
         return union(services.objects(f, rule, self._ranges) for f, rule in rules.items())
 
     def _shared(self, rules: Rules) -> Objects:
         return self._objects({f: r for f, r in rules.items() if services.shares(r, self._ranges)})
+
+
+def _excess(rules: Rules) -> str:
+    counts = Counter[str]()
+    for rule in rules.values():
+        if rule.is_sticky:
+            counts[rule.owner] += len(rule.reachable)
+    if (largest := max(counts.values(), default=0)) <= STICKY_MAX:
+        return ""
+    size = f"{largest} combinations of address, port and endpoint (limit: {STICKY_MAX})"
+    return f"the Service has session affinity and {size}; split it or remove sessionAffinity"

@@ -18,6 +18,11 @@ ROOT = Path(__file__).parents[3]
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]
 
 
+def stoppable(script: str) -> tuple[str, ...]:
+    """Return a container command that exits on SIGTERM, which PID 1 ignores without a handler."""
+    return "sh", "-c", f"trap 'exit 0' TERM; {script} & wait"
+
+
 @dataclass
 class Cluster:
     """A running cluster and the two commands that a person drives it with."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
-from cluster_commands import ROOT, Cluster, run
+from cluster_commands import ROOT, Cluster, run, stoppable
 from patience import eventually, seconds, timeout
 
 # What the command prints, as a pattern. They are run in this order.
@@ -176,7 +176,7 @@ def shell(
         words = ["bash", "-c", f"cd {folder}; {command}"]
         return run(words, environment, check=False, timeout_s=seconds(180))
 
-    serve = ("python3", "-m", "http.server", "80")
+    serve = stoppable("python3 -m http.server 80")
     cluster.kubectl("create", "deployment", "web", "--image=host", "--", *serve)
     cluster.kubectl("rollout", "status", "deployment/web", timeout())
     yield typed

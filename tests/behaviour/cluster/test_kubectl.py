@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from cluster_commands import fetch
+from cluster_commands import fetch, stoppable
 from patience import eventually, timeout
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
@@ -199,7 +199,7 @@ def test_imperative_commands_make_what_they_say(cluster, namespace):
         "create", "configmap", "settings", "--from-literal=a=1"
     )
     assert "secret/token created" in k("create", "secret", "generic", "token", "--from-literal=t=x")
-    command = ("create", "deployment", "idle", "--image=host", "--", "sleep", "1000")
+    command = ("create", "deployment", "idle", "--image=host", "--", *stoppable("sleep 1000"))
     assert "deployment.apps/idle created" in k(*command)
     assert k("get", "configmap", "settings", "-o", "jsonpath={.data.a}") == "1"
     assert k("get", "secret", "token", "-o", "jsonpath={.data.t}") == "eA=="
@@ -249,7 +249,7 @@ def test_deleting_a_namespace_removes_what_is_in_it(cluster):
     cluster.kubectl("create", "namespace", "doomed")
     cluster.kubectl("create", "configmap", "a", "-n", "doomed")
     cluster.kubectl(
-        "create", "deployment", "d", "--image=host", "-n", "doomed", "--", "sleep", "99"
+        "create", "deployment", "d", "--image=host", "-n", "doomed", "--", *stoppable("sleep 99")
     )
     cluster.kubectl("rollout", "status", "deployment/d", "-n", "doomed", timeout())
     begun = time.monotonic()

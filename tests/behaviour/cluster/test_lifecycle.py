@@ -49,7 +49,7 @@ def up(cluster: Cluster, *options: str, check: bool = True):
     return cluster.raykube("up", *shape, *wait, *options, check=check)
 
 
-ON_ITS_NODE = '--overrides={"spec": {"nodeName": "node-0"}}'
+ON_ITS_NODE = '--overrides={"spec": {"nodeName": "node-0", "terminationGracePeriodSeconds": 1}}'
 """The backup knows the nodes of the other cluster too."""
 
 

@@ -19,7 +19,8 @@ def objects() -> dict[str, Any]:
     ports = [{"port": 8088, "targetPort": 8080}]
     spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": ports}
     spec["allocateLoadBalancerNodePorts"] = False
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": {"containers": [container]}}
+    pod_spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": pod_spec}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
     return {"apiVersion": "v1", "kind": "List", "items": [pod, service]}
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import other_user
 import pytest
-from cluster_commands import RAYKUBE, Cluster, fetch, run
+from cluster_commands import RAYKUBE, Cluster, fetch, run, stoppable
 from patience import eventually, seconds, timeout
 
 pytestmark = pytest.mark.cluster
@@ -74,7 +74,7 @@ def test_pods_of_an_ordinary_user_have_networks_names_and_the_api(
 ) -> None:
     wait = f"--wait={seconds(120):.0f}s"
     ordinary.raykube("up", "--members=1", "--nodes=1", wait)
-    serve = ("--", "python3", "-m", "http.server", "8000")
+    serve = ("--", *stoppable("python3 -m http.server 8000"))
     ordinary.kubectl("create", "deployment", "web", "--image=host", "--replicas=2", *serve)
     ordinary.kubectl("rollout", "status", "deployment/web", timeout())
     expose = ("expose", "deployment", "web", "--port=80", "--target-port=8000", "--type=NodePort")

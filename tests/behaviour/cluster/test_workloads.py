@@ -39,7 +39,8 @@ WORKLOADS: list[dict[str, Any]] = [
             "template": {
                 "metadata": {"labels": {"app": "agent"}},
                 "spec": {
-                    "containers": [{"name": "c", "image": "none", "command": ["sleep", "1000"]}]
+                    "containers": [{"name": "c", "image": "none", "command": ["sleep", "1000"]}],
+                    "terminationGracePeriodSeconds": 1,
                 },
             },
         },

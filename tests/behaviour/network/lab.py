@@ -173,6 +173,7 @@ class Services:
         self._here = {node: [_here(node, each) for each in lab.families] for node in NODES}
         self._proxies = {node: self._start(node) for node in NODES}
         self._owned = {node: OwnedRules() for node in NODES}
+        self._checked: set[str] = set()
 
     def _start(self, node: str) -> modes.Proxier:
         beside = tuple(map(self.lab.ranges, NODES))
@@ -194,14 +195,17 @@ class Services:
     def apply_checked(self, *objects: Object) -> set[str]:
         """Apply objects as the proxy component does. Return the owners of the failed frontends."""
         slices = [each for each in objects if "spec" not in each]
-        owners = set()
+        owners, keys = set(), {meta.key(each) for each in objects if "spec" in each}
         for node, proxy in self._proxies.items():
+            for gone in self._checked - keys:
+                self._owned[node].replace(gone, {})
             for each in (each for each in objects if "spec" in each):
                 own = [item for item in slices if rules.service_of(item) == [meta.key(each)]]
                 found = service_checks.program(each, own, self._here[node])
                 self._owned[node].replace(meta.key(each), found.rules)
             desired, _ = self._owned[node].all()
             owners |= {desired[frontend].owner for frontend in self.lab.run(proxy.apply(desired))}
+        self._checked = keys
         return owners
 
     def restart(self) -> None:

@@ -199,6 +199,16 @@ def test_random_valid_objects_never_disturb_another_namespace(node: Node) -> Non
         assert all(each.startswith(f"{TENANT}/") for each in failed)
 
 
+def test_a_service_with_affinity_and_too_many_endpoints_is_left_out(node: Node) -> None:
+    if node.services.mode != "nftables":
+        pytest.skip("the limit is specific to nftables")
+    ports = [{"name": f"p{at}", "port": 80 + at, "protocol": "TCP"} for at in range(51)]
+    large = service("10.17.1.9", sessionAffinity="ClientIP", ports=ports)
+    piece = endpoints(*(f"10.16.2.{number}" for number in range(2, 202))) | {"ports": ports}
+    large["metadata"]["namespace"] = piece["metadata"]["namespace"] = TENANT
+    assert node.verify([large, piece], []) == {f"{TENANT}/web"}
+
+
 @needs_nft
 def test_a_policy_with_many_exceptions_is_enforced(node: Node) -> None:
     others = [f"10.16.9.{2 * number}/32" for number in range(100)]
