@@ -37,6 +37,7 @@ from cluster.controllers.networking.gateway import GatewayController
 from cluster.controllers.networking.ingress import IngressController
 from cluster.controllers.networking.ingress_front import IngressFrontController
 from cluster.controllers.networking.service_cidrs import ServiceCidrController
+from cluster.controllers.networking.service_status import ServiceStatusController
 from cluster.controllers.nodes.device_taint_eviction import DeviceTaintEvictionController
 from cluster.controllers.nodes.node_ipam import NodeIpamController
 from cluster.controllers.nodes.node_lifecycle import NodeLifecycleController
@@ -118,6 +119,7 @@ CONTROLLERS: tuple[type[Controller], ...] = (
     ServiceAccountController,
     ServiceAccountTokens,
     ServiceCidrController,
+    ServiceStatusController,
     StatefulSetController,
     TaintEvictionController,
     TokenCleaner,

@@ -43,8 +43,25 @@ def lines(action: Action) -> Iterator[str]:
         case BasicAuth():
             yield from passwords.lines(action)
         case BodyLimit(size_bytes):
-            too_large = f"{{ req.hdr_val(content-length) gt {size_bytes} }}"
-            yield f"http-request deny deny_status 413 if {too_large}"
+            yield from _body_limit(size_bytes)
+
+
+_HEADERS_MAX = 12_000
+"""Larger headers can fill HAProxy's buffer, which then hides whether a body follows."""
+
+
+def _body_limit(size_bytes: int) -> Iterator[str]:
+    """HAProxy cannot count a body while it streams, so a body must declare its length."""
+    yield f"http-request deny deny_status 413 if {{ req.hdr_val(content-length) gt {size_bytes} }}"
+    yield "acl has-length req.hdr(content-length) -m found"
+    text = word("This Ingress limits the size of request bodies; send a Content-Length header.")
+    refuse = f"http-request return status 411 content-type text/plain string {text} if !has-length"
+    yield f"{refuse} {{ req.hdr(transfer-encoding) -m found }}"
+    # In HTTP/2 no header announces a body.
+    yield "acl is-http2 fc_http_major ge 2"
+    yield f"{refuse} is-http2 {{ req.hdrs,length gt {_HEADERS_MAX} }}"
+    yield "http-request wait-for-body time 10s at-least 1 if !has-length is-http2"
+    yield f"{refuse} is-http2 {{ req.body_len gt 0 }}"
 
 
 _RANGES_PER_LINE = 50

@@ -24,17 +24,19 @@ class RejectedObjects:
         self._closed, self._dropped = Rejections[Owner](now), Rejections[Owner](now)
         self.errors: dict[Owner, str] = {}
         """The rejections that the last call of `leave_out` applied."""
+        self.secrets: dict[Owner, set[str]] = {}
+        """The rejected Secrets of those objects in `errors` whose routes are served."""
 
     def leave_out(self, plan: Plan) -> Plan:
         """Return the plan without the objects that are known to be rejected."""
         secrets = self._secrets.current(lambda key: _pem(plan, key))
         owners = self._closed.current(plan.routes_by_owner.get)
         dropped = self._dropped.current(plan.routes_by_owner.get)
-        self.errors = owners | {
-            each.owner: f"Secret {each.secret}: {secrets[each.secret]}"
-            for each in plan.certificates
-            if each.secret in secrets
-        }
+        self.errors, self.secrets = dict(owners), {}
+        for each in plan.certificates:
+            if each.secret in secrets and each.owner not in owners:
+                self.errors[each.owner] = f"Secret {each.secret}: {secrets[each.secret]}"
+                self.secrets.setdefault(each.owner, set()).add(each.secret)
         if not self.errors:
             return plan
         kept = (each for each in plan.routes if each.owner not in dropped)

@@ -15,6 +15,7 @@ from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, ClientError, EventRecorder
 from cluster.client.problem_events import ProblemEvents
+from cluster.client.rejection_reporter import RejectionReporter
 from cluster.ingress import configuration, haproxy, registration, servers
 from cluster.ingress.attempts import Attempt
 from cluster.ingress.haproxy import Haproxy, Refused
@@ -25,9 +26,10 @@ from cluster.ingress.rejections import RejectedObjects
 from cluster.ingress.routes import ServicePort
 from cluster.ingress.servers import Places
 from cluster.ingress.sources import Sources
-from cluster.machinery import ip_families
+from cluster.machinery import ip_families, rejection_reports
 from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
+from cluster.machinery.rejection_reports import Report
 from cluster.machinery.status import ApiError
 
 log = logging.getLogger(__name__)
@@ -101,6 +103,9 @@ class IngressProxy:
         self._problems, self._rejected = (
             ProblemEvents(self._events),
             RejectedObjects(seams.clock.now),
+        )
+        self._reporter = RejectionReporter(
+            client, seams, rejection_reports.INGRESSES, self._settings.node_name
         )
         self._tasks.keep("ingress proxy", self._run)
 
@@ -217,13 +222,24 @@ class IngressProxy:
                 return
 
     def _tell(self) -> None:
-        """Record events. A failure that no single object causes is reported on all objects."""
+        """Record events and reports. A failure that no single object causes gives all objects an
+        event, but no report: other nodes or the previous configuration serve them."""
         sources, node = self._sources, self._settings.node_name
         problems = [*sources.problems]
+        reports = {
+            who: Report.of(sources.owners[who], NOT_SERVED, f"node {node}: {message}")
+            for who, message in sources.closed.items()
+        }
         for owner, error in self._rejected.errors.items():
             if owner in sources.owners:
                 message = f"HAProxy on node {node} rejects this {owner.kind}; change it. {error}"
                 problems.append(Problem(sources.owners[owner], NOT_SERVED, message))
+                secrets = self._rejected.secrets.get(owner, ())
+                report = Report.of(sources.owners[owner], NOT_SERVED, message, secrets)
+                reports.setdefault(owner, report)
+        self._reporter.replace(
+            {sources.owners[who]["metadata"]["uid"]: each for who, each in reports.items()}
+        )
         if self._problem:
             problems += [Problem(each, NOT_SERVED, self._problem) for each in sources.served]
         self._problems.replace("plan", problems)
@@ -257,6 +273,7 @@ class IngressProxy:
         if self._client is not None:
             await self._sources.stop()
             await self._events.stop()
+            await self._reporter.stop()
             await self._client.close()
 
     async def health(self) -> Health:

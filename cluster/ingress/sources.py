@@ -37,6 +37,8 @@ class Sources:
         """The Ingresses, Gateways and HTTPRoutes of the last plan."""
         self.problems: list[Problem] = []
         """The problems of single objects that the Ingress controller does not report."""
+        self.closed: dict[Owner, str] = {}
+        """Why objects respond with 503, where only a node can know that."""
 
     async def plan(self) -> Plan:
         """The same object while only endpoints change, which they do most."""
@@ -55,7 +57,7 @@ class Sources:
         entries: dict[Entry, bool] = {}
         ours = await self._ingresses()
         owners = {Owner.of("Ingress", each): each for each in ours}
-        problems = []
+        problems, closed = [], {}
         if ours:
             entries |= ingresses.ENTRIES
             known = await self._known(ours)
@@ -64,7 +66,9 @@ class Sources:
                 routes += found.routes
                 certificates += found.certificates
                 local = (one for one in found.problems if nginx.CLIENTS_HIDDEN in one.message)
-                problems += [Problem(each, one.reason, one.message) for one in local]
+                for one in local:
+                    problems.append(Problem(each, one.reason, one.message))
+                    closed[Owner.of("Ingress", each)] = one.message
         if world := await self._gateways.world():
             attached = attach(world)
             routes += attached.routes
@@ -76,7 +80,10 @@ class Sources:
             problems += _unaccepted(world.routes, attached)
         plan = Plan.of(entries, routes, certificates)
         problems += [Problem(owners[who], one.reason, one.message) for who, one in plan.problems]
-        self.served, self.owners, self.problems = ours, owners, problems
+        closed |= {
+            who: one.message for who, one in plan.problems if one.reason == ingresses.NOT_SERVED
+        }
+        self.served, self.owners, self.problems, self.closed = ours, owners, problems, closed
         return plan
 
     async def _known(self, ours: Iterable[Object]) -> Known:

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_network
+from itertools import chain
 from typing import Any
 
 from actors.component import Config, Health
@@ -15,9 +16,11 @@ from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.client.problem_events import ProblemEvents
-from cluster.machinery import ip_families, meta
+from cluster.client.rejection_reporter import RejectionReporter
+from cluster.machinery import ip_families, meta, rejection_reports
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.isolation import Problem
+from cluster.machinery.rejection_reports import Report
 from cluster.netfilter import neighbours
 from cluster.proxy import machine_addresses, modes, own_health, rules, service_checks
 from cluster.proxy.health_checks import HealthChecks
@@ -68,6 +71,7 @@ class Proxy:
         self._tasks = Tasks()
         self._rules, self._outdated = OwnedRules(), set[str]()
         self._places: Sequence[Here] = ()
+        self._service_problems: dict[str, list[Problem]] = {}
         self._failed: dict[Frontend, OSError] = {}
         self._problem, self._updated_s = "waiting for the API server", 0.0
 
@@ -88,6 +92,9 @@ class Proxy:
         self._events = EventRecorder(self._client, seams, "kube-proxy", self._node_name)
         self._events.start()
         self._problems = ProblemEvents(self._events)
+        self._reporter = RejectionReporter(
+            self._client, seams, rejection_reports.SERVICES, self._node_name
+        )
         self._services = Informer(self._client, "services")
         by_service = {"service": rules.service_of}
         self._slices = Informer(
@@ -146,7 +153,9 @@ class Proxy:
             log.warning(self._problem)
             return
         self._announce({frontend.host for frontend in wanted})
-        self._problems.replace(_OWN, self._frontend_problems(wanted, failed, overridden))
+        problems = [*self._frontend_problems(wanted, failed, overridden)]
+        self._problems.replace(_OWN, problems)
+        self._reporter.replace(_reports(chain(problems, *self._service_problems.values())))
         self._failed, self._problem, self._updated_s = failed, "", self._seams.clock.wall()
 
     def _announce(self, hosts: set[str]) -> None:
@@ -171,6 +180,9 @@ class Proxy:
             self._rules.replace(key, found.rules)
             self._checks.replace(key, found.checks)
             self._problems.replace(key, found.problems)
+            self._service_problems.pop(key, None)
+            if found.problems:
+                self._service_problems[key] = found.problems
         host_ports = dict[Frontend, Rule]()
         for address in filter(None, (here.ip for here in places)):
             host_ports |= rules.of_host_ports(self._pods.list(), address)
@@ -226,6 +238,7 @@ class Proxy:
             await informer.stop()
         if self._informers:
             await self._events.stop()
+            await self._reporter.stop()
             await self._proxy.stop()
             await self._checks.stop()
             await self._client.close()
@@ -233,6 +246,15 @@ class Proxy:
     async def health(self) -> Health:
         facts = {"rules": len(self._proxy.frontends), "not_bound": len(self._failed)}
         return Health(not self._problem, self._problem, facts)
+
+
+def _reports(problems: Iterable[Problem]) -> dict[str, Report]:
+    """Return the first problem of each Service, by UID."""
+    found: dict[str, Report] = {}
+    for subject, reason, message in problems:
+        if subject["kind"] == "Service":
+            found.setdefault(subject["metadata"]["uid"], Report.of(subject, reason, message))
+    return found
 
 
 def _describe(frontend: Frontend) -> str:

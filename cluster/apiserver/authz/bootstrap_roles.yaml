@@ -419,6 +419,8 @@ controllers:
     - patch,update networking.k8s.io servicecidrs/finalizers,servicecidrs/status
     - read networking.k8s.io ipaddresses
     - events
+  service-status-controller:
+    - patch core services/status
   service-controller:
     - read core services
     - patch,update core services/status
@@ -512,9 +514,14 @@ roles:
       - get,update,patch core services metrics-server
       - get,update,patch discovery.k8s.io endpointslices metrics-server
     subjects: [user:system:metrics-server]
+  kube-system/raykube:service-rejections:
+    rules:
+      - list,watch,create,patch core configmaps raykube-rejected-services
+    subjects: [user:system:kube-proxy]
   kube-system/raykube:ingress:
     rules:
       - create,patch discovery.k8s.io endpointslices
+      - list,watch,create,patch core configmaps raykube-rejected-ingresses
     subjects: [user:system:ingress]
   kube-system/raykube:ingress-controller:
     rules:

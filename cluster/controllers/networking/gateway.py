@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.networking.rejections import NodeRejections
 from cluster.ingress import registration
 from cluster.ingress.gateway import statuses
 from cluster.ingress.gateway.attachment import attach
 from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES, Following
 from cluster.ingress.gateway.world import World, is_ours
 from cluster.ingress.registration import NAMESPACE, SLICES
+from cluster.machinery import rejection_reports
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
@@ -29,13 +31,18 @@ class GatewayController(Controller):
         super().__init__(context)
         self._services = self.informers.of("services")
         self._slices = self.informers.indexed(SLICES, "front", registration.index)
+        self._rejections = NodeRejections(self.informers, rejection_reports.INGRESSES)
         self._following = Following(self.informers, lambda: self.queue.add(_KEY))
 
     def watches(self) -> Sequence[Watch]:
         return [
             Watch("services", lambda each: [_KEY] if registration.is_front(each) else []),
             Watch(SLICES, lambda each: [_KEY] if registration.is_node_slice(each) else []),
+            Watch("configmaps", self._of_reports),
         ]
+
+    def _of_reports(self, changed: Object) -> list[str]:
+        return [_KEY] if self._rejections.keys(changed, "Gateway", "HTTPRoute") else []
 
     async def background(self) -> None:
         self.queue.add(_KEY)
@@ -50,10 +57,11 @@ class GatewayController(Controller):
         found, now_s = attach(world), self.clock.wall()
         writes = [(CLASSES, c, statuses.of_class(c, now_s)) for c in filter(is_ours, world.classes)]
         for each in world.own_gateways:
-            status = statuses.of_gateway(each, found, self._reached(each), now_s)
+            report = self._rejections.about(each)
+            status = statuses.of_gateway(each, found, self._reached(each), report, now_s)
             writes.append((GATEWAYS, each, status))
         for each in world.routes:
-            status = statuses.of_route(each, found, now_s)
+            status = statuses.of_route(each, found, self._rejections.about(each), now_s)
             if status["parents"] or each.get("status"):
                 writes.append((ROUTES, each, status))
         failure: ApiError | None = None

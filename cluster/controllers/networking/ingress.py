@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
+from cluster.controllers.networking.rejections import NodeRejections
 from cluster.ingress import ingresses, registration
 from cluster.ingress.references import Known
 from cluster.ingress.registration import INGRESS, NAMESPACE, SLICES
 from cluster.ingress.routes import Problem
 from cluster.ingress.sources import CLASSES, INGRESSES
-from cluster.machinery import meta
+from cluster.machinery import meta, rejection_reports
 from cluster.machinery.meta import Object
+from cluster.machinery.rejection_reports import Report
 
 _FRONT = f"{NAMESPACE}/{INGRESS}"
 
@@ -30,6 +32,7 @@ class IngressController(Controller):
         self._slices = self.informers.indexed(SLICES, "front", registration.index)
         self._services = self.informers.of("services")
         self._known = Known(self._services, self.informers.of("secrets"))
+        self._rejections = NodeRejections(self.informers, rejection_reports.INGRESSES)
         self._told: dict[str, list[Problem]] = {}
         self._last: list[Object] = []
         """Where they were reached; the Service goes with the last of them."""
@@ -41,6 +44,7 @@ class IngressController(Controller):
             Watch("secrets", self._beside),
             Watch("services", self._of_service),
             Watch(SLICES, self._of_slice),
+            Watch("configmaps", lambda changed: self._rejections.keys(changed, "Ingress")),
         ]
 
     def _all(self, _changed: Object) -> Iterable[str]:
@@ -69,8 +73,10 @@ class IngressController(Controller):
         if ours:
             self._tell(key, ingress)
             is_served = all(each.reason != ingresses.NOT_SERVED for each in self._told[key])
+            if report := self._rejections.about(ingress):
+                reached = [each | {"ports": _failing_ports(report)} for each in reached]
             await self._publish(ingress, reached if is_served else [])
-        elif self._last and _published(ingress) == self._last:  # it was ours before
+        elif self._last and _addresses(ingress) == self._last:  # it was ours before
             await self._publish(ingress, [])
         return None
 
@@ -94,6 +100,17 @@ class IngressController(Controller):
 def _published(ingress: Object) -> list[Object]:
     balancer = (ingress.get("status") or {}).get("loadBalancer") or {}
     return balancer.get("ingress") or []
+
+
+def _addresses(ingress: Object) -> list[Object]:
+    return [{k: each[k] for k in each if k != "ports"} for each in _published(ingress)]
+
+
+def _failing_ports(report: Report) -> list[Object]:
+    """The addresses stay, because other nodes may serve the Ingress."""
+    entries = [ingresses.HTTPS] if report.secrets else ingresses.ENTRIES
+    error = f"raykube.dev/{report.reason}"
+    return [{"port": each.port, "protocol": "TCP", "error": error} for each in entries]
 
 
 def _namespace(obj: Object) -> list[str]:

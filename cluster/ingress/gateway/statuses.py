@@ -7,10 +7,11 @@ from collections.abc import Iterable, Sequence
 
 from cluster.ingress.gateway.attachment import Attached
 from cluster.ingress.gateway.listeners import Listener
-from cluster.ingress.gateway.said import Said
+from cluster.ingress.gateway.said import Said, holds
 from cluster.ingress.gateway.world import CONTROLLER
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
+from cluster.machinery.rejection_reports import Report
 
 
 def of_class(gateway_class: Object, now_s: float) -> Object:
@@ -19,15 +20,18 @@ def of_class(gateway_class: Object, now_s: float) -> Object:
     return status | {"conditions": _conditions(gateway_class, status, said, now_s)}
 
 
-def of_gateway(gateway: Object, found: Attached, reached: Sequence[Object], now_s: float) -> Object:
-    """`reached`: where load balancers are that lead to it."""
+def of_gateway(
+    gateway: Object, found: Attached, reached: Sequence[Object], report: Report | None, now_s: float
+) -> Object:
+    """`reached`: its load balancers' addresses. `report`: certificates that a node rejects."""
     key, old = meta.key(gateway), gateway.get("status") or {}
     mine = [each for each in found.listeners if meta.key(each.gateway) == key]
     known = {each["name"]: each for each in old.get("listeners") or ()}
     listeners = []
     for each in mine:
         name = each.spec["name"]
-        said = [*each.said, _programmed(each.is_served, reached)]
+        is_affected = report and any(one.secret in report.secrets for one in each.certificates)
+        said = [*each.said, _programmed(each.is_served, reached, report if is_affected else None)]
         listeners.append(
             {
                 "name": name,
@@ -36,7 +40,7 @@ def of_gateway(gateway: Object, found: Attached, reached: Sequence[Object], now_
                 "conditions": _conditions(gateway, known.get(name, {}), said, now_s),
             }
         )
-    said = [_accepted(mine), _programmed(any(each.is_served for each in mine), reached)]
+    said = [_accepted(mine), _programmed(any(each.is_served for each in mine), reached, report)]
     return {
         "addresses": [_address(each) for each in reached],
         "conditions": _conditions(gateway, old, said, now_s),
@@ -44,17 +48,25 @@ def of_gateway(gateway: Object, found: Attached, reached: Sequence[Object], now_
     }
 
 
-def of_route(route: Object, found: Attached, now_s: float) -> Object:
+def of_route(route: Object, found: Attached, report: Report | None, now_s: float) -> Object:
     """What other controllers say of their parents stays."""
     old = (route.get("status") or {}).get("parents") or []
     others = [each for each in old if each.get("controllerName") != CONTROLLER]
     mine = []
     for reference, said in found.parents.get(meta.key(route), ()):
         before = [each for each in old if each not in others and each["parentRef"] == reference]
-        conditions = _conditions(route, before[0] if before else {}, said, now_s)
+        conditions = _conditions(route, before[0] if before else {}, _on_nodes(said, report), now_s)
         entry = {"parentRef": reference, "controllerName": CONTROLLER, "conditions": conditions}
         mine.append(entry)
     return {"parents": [*others, *mine]}
+
+
+def _on_nodes(said: Sequence[Said], report: Report | None) -> Sequence[Said]:
+    """Return the conditions of a route, which is not accepted while a node rejects it."""
+    if report is None or not holds(tuple(said), "Accepted"):
+        return said
+    others = (each for each in said if each.type not in ("Accepted", "PartiallyInvalid"))
+    return [Said("Accepted", False, "UnsupportedValue", report.message), *others]
 
 
 def _accepted(mine: Sequence[Listener]) -> Said:
@@ -65,9 +77,11 @@ def _accepted(mine: Sequence[Listener]) -> Said:
     return Said("Accepted", len(wrong) < len(mine), "ListenersNotValid", text)
 
 
-def _programmed(served: bool, reached: Sequence[Object]) -> Said:
+def _programmed(served: bool, reached: Sequence[Object], report: Report | None) -> Said:
     if not served:
         return Said("Programmed", False, "Invalid", "it cannot be served as it is")
+    if report is not None:
+        return Said("Programmed", False, "Invalid", report.message)
     if not reached:
         text = "no node serves it yet (apt install haproxy), or there is no load balancer"
         return Said("Programmed", False, "AddressNotAssigned", text)

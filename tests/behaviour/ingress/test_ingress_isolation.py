@@ -16,9 +16,11 @@ from patience import eventually
 from random_cases import cases
 from web_site import Site, backend, ingress, rule
 
+from cluster.client import rejection_reporter
 from cluster.ingress import configuration
-from cluster.ingress.gateway.following import ROUTES
+from cluster.ingress.gateway.following import GATEWAYS, ROUTES
 from cluster.ingress.nginx import PREFIX
+from cluster.machinery import meta, rejection_reports
 
 Object = dict[str, Any]
 INGRESSES, SLICES = "ingresses.networking.k8s.io", "endpointslices.discovery.k8s.io"
@@ -84,6 +86,8 @@ def site(cluster: Site) -> Site:
     tls = [{"hosts": ["*.safe.example"], "secretName": "safe"}]
     cluster.apply(INGRESSES, ingress("safe", rule("a.safe.example", {"/": "one"}), tls=tls))
     cluster.serves("https://a.safe.example/", "1")
+    balanced = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}}
+    cluster.patch_status("services", "ingress", "kube-system", balanced)
     listener = {"name": "web", "port": 81, "protocol": "HTTP"}
     listener["allowedRoutes"] = {"namespaces": {"from": "All"}}
     cluster.gateway("shared", [listener])
@@ -95,6 +99,17 @@ def site(cluster: Site) -> Site:
         tls_secret("garbage", b"x", b"y"),
     )
     return cluster
+
+
+@pytest.fixture(autouse=True)
+def prompt_reports(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rejection_reporter, "DELAY_MAX_S", 0.05)
+    monkeypatch.setattr(rejection_reports, "HANDOVER_S", 0.0)
+
+
+def failing_ports(site: Site, name: str) -> list[int]:
+    (address,) = site.get(INGRESSES, name)["status"]["loadBalancer"]["ingress"]
+    return [each["port"] for each in address.get("ports", ()) if each["error"]]
 
 
 def verify(site: Site) -> None:
@@ -206,8 +221,57 @@ def test_an_unforeseen_rejection_by_haproxy_affects_only_its_own_object(
     assert "rejects this Ingress" in site.events("bad", "NotServed")[0]
     verify(site)
     assert [site.ask(f"http://bad.example/{path}").status for path in ("private", "")] == [503, 200]
+    eventually(lambda: failing_ports(site, "bad") == [80, 443])
+    assert failing_ports(site, "sibling") == []
     site.apply(INGRESSES, ingress("bad", rule("bad.example", {"/private": "three"})))
     site.serves("http://bad.example/private", "3")
+    eventually(lambda: failing_ports(site, "bad") == [])
+
+
+def test_a_route_that_haproxy_rejects_is_not_accepted_until_it_is_fixed(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def accepted() -> Object:
+        return meta.condition(
+            {"status": site.get(ROUTES, "bad")["status"]["parents"][0]}, "Accepted"
+        )
+
+    monkeypatch.setattr(configuration, "_TIMEOUT_MAX_S", 10**9)
+    good = {"backendRefs": [{"name": "one", "port": 80}]}
+    bad = good | {"timeouts": {"request": "1000h"}}
+    site.apply(ROUTES, http_route("bad", "default", "bad.example", bad))
+    eventually(lambda: "node node-0 rejects this HTTPRoute" in accepted()["message"])
+    assert accepted()["status"] == "False"
+    site.apply(ROUTES, http_route("bad", "default", "bad.example", good))
+    eventually(lambda: accepted()["status"] == "True")
+
+
+def test_a_certificate_that_haproxy_rejects_appears_in_the_status(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def programmed() -> list[str]:
+        status = site.get(GATEWAYS, "secure")["status"]
+        parts = (status, *status["listeners"])
+        return [meta.condition({"status": each}, "Programmed")["reason"] for each in parts]
+
+    def listener(name: str, port: int) -> Object:
+        tls = {"certificateRefs": [{"name": name}]}
+        return {"name": name, "port": port, "protocol": "HTTPS", "tls": tls}
+
+    listed = configuration.file_of
+    monkeypatch.setattr(
+        configuration, "file_of", lambda key: listed(key) + (" x" if key == "default/odd" else "")
+    )
+    site.secret("odd", "odd.example")
+    tls = [{"hosts": ["odd.example"], "secretName": "odd"}]
+    site.apply(INGRESSES, ingress("odd", rule("odd.example", {"/": "one"}), tls=tls))
+    site.gateway("secure", [listener("odd", 82), listener("safe", 83)])
+    eventually(lambda: [each == "Invalid" for each in programmed()] == [True, True, False])
+    eventually(lambda: failing_ports(site, "odd") == [443])
+    site.delete(INGRESSES, "odd")
+    site.gateway("secure", [listener("safe", 83)])
+    eventually(lambda: "Invalid" not in programmed())
+    site.delete(GATEWAYS, "secure")
 
 
 def test_random_valid_objects_never_disturb_another_namespace(site: Site) -> None:

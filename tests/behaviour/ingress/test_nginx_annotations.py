@@ -5,11 +5,13 @@ from __future__ import annotations
 import base64
 import hashlib
 import itertools
+import shutil
+import subprocess
 
 import bcrypt
 import pytest
-from patience import eventually
-from web_site import Site, ingress, rule
+from patience import eventually, seconds
+from web_site import HTTP, NODE, Site, ingress, rule
 
 from cluster.ingress.nginx import PREFIX
 
@@ -128,6 +130,26 @@ def test_redirects(site: Site) -> None:
     }
     responses = {url: site.ask(f"http://{url}") for url in expected}
     assert {url: (r.status, r.headers.get("location")) for url, r in responses.items()} == expected
+
+
+def test_a_body_without_a_length_cannot_bypass_the_limit(site: Site) -> None:
+    assert site.ask("http://small.example/", {"Transfer-Encoding": "chunked"}).status == 411
+    assert site.ask("http://small.example/", {"Content-Length": "0"}).pod == "2"
+
+
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
+def test_the_body_limit_applies_to_http2(site: Site) -> None:
+    def status(*options: str, size: int = 0) -> str:
+        command = ["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", "-XGET", *options]
+        command += ["-HHost: small.example", "-o/dev/null", "-w%{http_code}", f"{NODE}:{HTTP}"]
+        done = subprocess.run(
+            command, input="x" * size, capture_output=True, text=True, timeout=seconds()
+        )
+        return done.stdout
+
+    assert status() == "200"
+    assert status("-d@-", size=2000) == "413"
+    assert status("-T-", size=2000) == "411"
 
 
 def test_a_large_body_is_rejected_and_an_unknown_annotation_is_reported(site: Site) -> None:

@@ -255,11 +255,12 @@ def lab(tmp_path: Any) -> Iterator[Lab]:
 
 
 @needs_nft
-def test_objects_that_are_left_out_get_warning_events(lab: Lab, tmp_path: Any) -> None:
+def test_objects_that_are_left_out_get_warning_events_and_a_status(lab: Lab, tmp_path: Any) -> None:
     async def scenario(plane: Plane) -> None:
         await plane.start_server()
         create = plane.client.create
         await create("nodes", make_node("node-0"))
+        await plane.manager(use_service_account_credentials=True, controllers=["service-status"])
         client = {"servers": [plane.url], **plane.identity("system:kube-proxy")}
         for component, more in ((Proxy(), {}), (NetworkPolicies(), {"table": "raykube-lab"})):
             await component.start(plane.seams, {"node_name": "node-0", "client": client} | more)
@@ -283,7 +284,15 @@ def test_objects_that_are_left_out_get_warning_events(lab: Lab, tmp_path: Any) -
             assert {(each["involvedObject"]["name"], each["reason"]) for each in events} == expected
             return True
 
+        async def reasons_are(*reasons: str) -> bool:
+            status = (await plane.client.get("services", "second", "default"))["status"]
+            return [each["reason"] for each in status.get("conditions", ())] == [*reasons]
+
         await comes_true(recorded, "the events", 20)
+        await comes_true(lambda: reasons_are("AddressInUse"), "the condition")
+        await plane.client.patch("services", "second", {"spec": {"externalIPs": None}}, "default")
+        await comes_true(reasons_are, "the removal of the condition")
+        assert await plane.client.get("services", "web", "default") == first
 
     async def run() -> None:
         plane = Plane(tmp_path)
