@@ -23,7 +23,7 @@ def by_node(pods: Iterable[Object]) -> dict[str, list[Object]]:
 
 def settings(fault: Fault, pods: Iterable[Object], peers: Iterable[Object]) -> Object:
     ends = {"pods": _addresses(pods), "peers": _addresses(peers)}
-    return {**fault.settings, **ends, "one_way": fault.one_way}
+    return {**fault.settings, **ends, "direction": "out" if fault.one_way else "both"}
 
 
 def _addresses(pods: Iterable[Object]) -> list[str]:

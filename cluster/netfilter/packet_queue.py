@@ -9,29 +9,30 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from cluster.netfilter import nfnetlink
+from cluster.netfilter import ip_packets, nfnetlink
 from cluster.netfilter.netlink import attribute
 
-POSTROUTING = 4
-"""The hook."""
+INPUT, POSTROUTING = 1, 4
+"""Netfilter hooks."""
 MOST_PACKETS = 10_000
 """The kernel drops what comes while so many wait."""
 _PACKET, _VERDICT, _CONFIGURE = 0x300, 0x301, 0x302
 _COMMAND, _PARAMETERS, _LONGEST = 1, 2, 3
-_PACKET_HEADER, _VERDICT_HEADER, _PAYLOAD = 1, 2, 10
-_BIND, _COPY_PACKET, _IP_HEADER_BYTES = 1, 2, 40
+_PACKET_HEADER, _VERDICT_HEADER, _MARK, _IN_LINK, _OUT_LINK, _PAYLOAD = 1, 2, 3, 5, 6, 10
+_BIND, _COPY_PACKET, _COPY_BYTES = 1, 2, 0xFFFF
 _SOL_NETLINK, _NO_ENOBUFS, _SO_RCVBUFFORCE = 270, 5, 33
 _BUFFER_BYTES = 8 << 20
 
 
 class Packet(NamedTuple):
-    """Addresses are packed."""
+    """`link` is the index of the outgoing link in POSTROUTING, and else of the incoming link."""
 
     id: int
     hook: int
-    source: bytes
-    destination: bytes
-    size_bytes: int
+    link: int
+    header: ip_packets.Header
+    data: bytes = b""
+    mark: int = 0
 
 
 def target(number: int) -> str:
@@ -56,7 +57,7 @@ class PacketQueue:
             with contextlib.suppress(PermissionError):  # the second is for the machine's root
                 self._socket.setsockopt(socket.SOL_SOCKET, option, _BUFFER_BYTES)
         body = attribute(_COMMAND, struct.pack("!BxH", _BIND, 0))
-        body += attribute(_PARAMETERS, struct.pack("!IB", _IP_HEADER_BYTES, _COPY_PACKET))
+        body += attribute(_PARAMETERS, struct.pack("!IB", _COPY_BYTES, _COPY_PACKET))
         body += attribute(_LONGEST, struct.pack("!I", MOST_PACKETS))
         self._socket.ask(_CONFIGURE, 0, body, number=self._number)
         self._socket.setblocking(False)
@@ -79,8 +80,13 @@ class PacketQueue:
             elif kind == nfnetlink.ERROR:
                 nfnetlink.check(body, errno.ENOENT)  # the packet went with its link
 
-    def decide(self, packet_id: int, *, passes: bool) -> None:
+    def decide(self, packet_id: int, *, passes: bool, data: bytes = b"", mark: int = 0) -> None:
+        """Accept or drop a packet. `data` and `mark` replace the packet's own if they are given."""
         body = attribute(_VERDICT_HEADER, struct.pack("!II", passes, packet_id))
+        if mark:
+            body += attribute(_MARK, struct.pack("!I", mark))
+        if data:
+            body += attribute(_PAYLOAD, data)
         self._socket.ask(_VERDICT, 0, body, number=self._number)
 
     def close(self) -> None:
@@ -90,9 +96,7 @@ class PacketQueue:
 
 def _packet(parts: dict[int, bytes]) -> Packet:
     packet_id, hook = struct.unpack_from("!I2xB", parts[_PACKET_HEADER])
-    header = parts[_PAYLOAD]
-    if header[0] >> 4 == 4:
-        size_bytes, source, destination = struct.unpack_from("!2xH8x4s4s", header)
-        return Packet(packet_id, hook, source, destination, size_bytes)
-    size_bytes, source, destination = struct.unpack_from("!4xH2x16s16s", header)
-    return Packet(packet_id, hook, source, destination, _IP_HEADER_BYTES + size_bytes)
+    link = parts.get(_OUT_LINK if hook == POSTROUTING else _IN_LINK, b"")
+    mark, data = parts.get(_MARK, b""), parts[_PAYLOAD]
+    header = ip_packets.parse(data)
+    return Packet(packet_id, hook, int.from_bytes(link), header, data, int.from_bytes(mark))

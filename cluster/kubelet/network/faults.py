@@ -1,139 +1,172 @@
-"""Links of a node's pods that are cut, slow, lossy, narrow or out of order for a while.
+"""Network faults of a node's pods: links that are cut, slow, lossy or otherwise impaired.
 
-The kernel holds their packets for a verdict of this process (NFQUEUE), and lets them pass if it has
-died. Packets are seen where they have the pods' own addresses, also on their way through a Service.
+The kernel holds the packets for a verdict of this process (NFQUEUE), and accepts them if the
+process has died. Packets have the pods' own addresses here, also on their way through a Service.
 """
 
 from __future__ import annotations
 
 import asyncio
-import heapq
-from collections.abc import Callable, Iterable, Mapping
+import contextlib
+import logging
+import socket
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Any
 
 from actors.errors import ActorError
-from actors.injection import Fault
+from actors.injection import Fault, Injection, Undo
 from actors.seams import Randomness
-from cluster.kubelet.network import node_network, packet_rules
+from actors.settings import read
+from cluster.kubelet.network import node_network
 from cluster.kubelet.network.node_network import NodeNetwork
-from cluster.kubelet.network.packet_rules import PacketRule
+from cluster.kubelet.network.packet_rules import PacketRule, PodLinksSettings
 from cluster.kubelet.network.pod_networks import gateways
+from cluster.kubelet.network.shaper import DUPLICATED, MARK_MASK, TO_DUPLICATE, Shaper
 from cluster.machinery import ip_families
-from cluster.netfilter import command, families, iptables, packet_queue
+from cluster.netfilter import command, families, iptables, machine_routes, packet_queue
 from cluster.netfilter.families import Family
 from cluster.netfilter.iptables import Hook
 from cluster.netfilter.objects import Objects
-from cluster.netfilter.packet_queue import PacketQueue
 
-AT_ONCE = 100
-"""Packets in one turn of the loop, which is the kubelet's."""
-NEEDED = "faults of pods' links need iptables, and a kernel with its target NFQUEUE"
+log = logging.getLogger(__name__)
+
+NEEDS_QUEUE = "network faults of pods need iptables and a kernel with its NFQUEUE target"
+NEEDS_DUP = "packet duplication needs nftables and a kernel with its dup statement"
+_NO_LINKS = (machine_routes.REJECTED, "lo")
+"""The kernel shows these in place of a link for the routes to unused pod addresses."""
 
 
 class PodLinkFaults:
-    """Of the node with this folder."""
+    """The network faults of the node with this data directory."""
 
     def __init__(self, data_dir: str, randomness: Randomness) -> None:
         self._data_dir, self._randomness = data_dir, randomness
         self._rules: list[PacketRule] = []
         self._shaper: Shaper | None = None
+        self._changing = asyncio.Lock()
 
     def faults(self) -> dict[str, Fault]:
-        return {"pod-links": Fault(lambda injection: self.begin(injection.settings))}
+        return {"pod-links": Fault(self._begin, self._check)}
 
-    def begin(self, settings: Mapping[str, Any]) -> Callable[[], None]:
-        """Settings: what `PacketRule` has, with addresses as texts. Raises ActorError."""
-        node = _network_of(self._data_dir, settings["pods"])
-        addresses = {name: _packed(settings.get(name, ())) for name in ("pods", "peers")}
-        self._rules.append(rule := PacketRule(**{**settings, **addresses}))
+    async def _check(self, injection: Injection) -> None:
+        node, rule = await asyncio.to_thread(self._prepare, injection)
+        for family in _families(rule.links):
+            trial = (family.iptables, "-w", "-t", "mangle", "-A", "INPUT", *_target(node).split())
+            if error := await command.check(*trial, text=""):
+                raise ActorError(f"{NEEDS_QUEUE}: {error}")
+            table = _duplication(node, family)
+            if rule.settings.duplicate and (error := await command.check("nft", "-f-", text=table)):
+                raise ActorError(f"{NEEDS_DUP}: {error}")
+
+    def _prepare(self, injection: Injection) -> tuple[NodeNetwork, PacketRule]:
+        if (node := node_network.recorded(self._data_dir)) is None:
+            raise ActorError(
+                "cannot impair the links of pods: the pods of this node share the host's network; "
+                "run the cluster as root, with pod networks"
+            )
         try:
-            self._apply(node)
-        except OSError as error:
-            self._end(node, rule)
-            raise ActorError(f"{NEEDED}: {error}") from error
-        return lambda: self._end(node, rule)
+            settings = read(PodLinksSettings, injection.settings)
+            return node, PacketRule(settings, _links(node, settings.pods), injection.observed)
+        except ValueError as error:
+            raise ActorError(f"cannot impair the links of pods: {error}") from error
 
-    def _apply(self, node: NodeNetwork) -> None:
-        self._shaper = self._shaper or Shaper(node.number, self._rules, self._randomness)
-        pods = sorted({str(ip_address(pod)) for rule in self._rules for pod in rule.pods})
-        for family in families.each(node.pod_cidr):
-            _divert(node, ip_families.among(pods, family.name), family)
+    async def _begin(self, injection: Injection) -> Undo:
+        node, rule = await asyncio.to_thread(self._prepare, injection)
+        async with self._changing:
+            try:
+                self._shaper = self._shaper or Shaper(node, self._rules, self._randomness)
+                await asyncio.to_thread(_divert, node, [*self._rules, rule])
+            except OSError as error:
+                await self._clean_up(node)
+                raise ActorError(f"{NEEDS_QUEUE}: {error}") from error
+            self._rules.append(rule)
+        return partial(self._end, node, rule)
 
-    def _end(self, node: NodeNetwork, rule: PacketRule) -> None:
+    async def _end(self, node: NodeNetwork, rule: PacketRule) -> None:
         self._rules.remove(rule)
         if self._shaper is not None:
-            self._shaper.release_all()
-        if not self._rules:
-            node_network.forget_faults(node)
-        if not self._rules and self._shaper is not None:
+            self._shaper.release(rule)
+        async with self._changing:
+            await self._clean_up(node)
+
+    async def _clean_up(self, node: NodeNetwork) -> None:
+        """Stop queueing the packets that no remaining rule needs."""
+        if self._rules:
+            try:
+                await asyncio.to_thread(_divert, node, [*self._rules])
+            except OSError as error:
+                log.warning("failed to remove the iptables rules of a finished fault: %s", error)
+        elif self._shaper is not None:
+            await asyncio.to_thread(node_network.forget_faults, node)
             self._shaper.close()
             self._shaper = None
 
 
-class Shaper:
-    """Gives each packet of a queue its verdict, at its time."""
+def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:
+    """Map each pod's packed address to the index of its link. Raises ValueError.
 
-    def __init__(self, number: int, rules: Iterable[PacketRule], randomness: Randomness) -> None:
-        self._queue, self._rules, self._randomness = PacketQueue(number), rules, randomness
-        self._held: list[tuple[float, int]] = []
-        self._timer: asyncio.TimerHandle | None = None
-        self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._queue.fileno(), self._take, AT_ONCE)
-
-    def _take(self, most: int) -> None:
-        for packet in self._queue.packets(most):
-            at_s = packet_rules.arrival_s(self._rules, packet, self._loop.time(), self._randomness)
-            if at_s is None:
-                self._queue.decide(packet.id, passes=False)
-            else:
-                heapq.heappush(self._held, (at_s, packet.id))
-        self._release_due()
-
-    def _release_due(self) -> None:
-        self._release(self._loop.time())
-
-    def release_all(self) -> None:
-        self._release(float("inf"))
-
-    def _release(self, until_s: float) -> None:
-        while self._held and self._held[0][0] <= until_s:
-            self._queue.decide(heapq.heappop(self._held)[1], passes=True)
-        if self._timer is not None:
-            self._timer.cancel()
-        if self._held:
-            self._timer = self._loop.call_at(self._held[0][0], self._release_due)
-
-    def close(self) -> None:
-        """After the last rule: what has come meanwhile passes."""
-        self._loop.remove_reader(self._queue.fileno())
-        self._take(packet_queue.MOST_PACKETS)
-        self._queue.close()
-
-
-def _network_of(data_dir: str, pods: Iterable[str]) -> NodeNetwork:
-    """Raises ActorError unless these are addresses of its pods: the machine's are left alone."""
-    if (node := node_network.recorded(data_dir)) is None:
-        raise ActorError("pods of this node share its machine's network: they have no links")
+    A pod that was deleted since it was selected is left out.
+    """
     ranges = [ip_network(each) for each in ip_families.each(node.pod_cidr)]
+    routes: list[machine_routes.Routed[Any]] = [*machine_routes.table()]
+    routes += machine_routes.table_ipv6()
+    routes.sort(key=lambda route: (-route.to.prefixlen, route.link in _NO_LINKS))
+    links = {}
     for pod in pods:
-        if pod in gateways(node.pod_cidr) or not any(ip_address(pod) in each for each in ranges):
-            raise ActorError(f"{pod} is no address of a pod in {node.pod_cidr}")
-    return node
+        address = ip_address(pod)
+        if pod in gateways(node.pod_cidr) or not any(address in each for each in ranges):
+            raise ValueError(f"{pod} is not the address of a pod in {node.pod_cidr}")
+        link = next((route.link for route in routes if address in route.to), "lo")
+        if link not in _NO_LINKS:
+            with contextlib.suppress(OSError):
+                links[address.packed] = socket.if_nametoindex(link)
+    if not links:
+        raise ValueError(f"no running pod of this node has one of the addresses {list(pods)}")
+    return links
 
 
-def _packed(addresses: Iterable[str]) -> frozenset[bytes]:
-    return frozenset(ip_address(address).packed for address in addresses)
+def _families(links: Mapping[bytes, int]) -> set[Family]:
+    return {families.of(str(ip_address(pod))) for pod in links}
 
 
-def _divert(node: NodeNetwork, pods: list[str], family: Family) -> None:
-    """Packets of these pods come to the node's queue. A verdict ends a packet's way through one
-    hook, so what pods send and what they get have different ones: it may be both."""
-    own, queue = iptables.prefix(node.faults), packet_queue.target(node.number)
-    chains = {
-        f"mangle/{own}FROM": tuple(f"-s {pod} {queue}" for pod in pods),
-        f"mangle/{own}TO": tuple(f"-d {pod} {queue}" for pod in pods),
-    }
+def _target(node: NodeNetwork) -> str:
+    return packet_queue.target(node.number)
+
+
+def _divert(node: NodeNetwork, rules: Sequence[PacketRule]) -> None:
+    """Send the packets of the rules' pods to the node's queue. Raises OSError.
+
+    A verdict ends a packet's way through one hook. Sent and received packets use different hooks,
+    because both ends of a connection may be targets.
+    """
+    addresses = sorted({str(ip_address(pod)) for rule in rules for pod in rule.links})
+    own, queue = iptables.prefix(node.faults), _target(node)
     ways = {"INPUT": "FROM", "FORWARD": "FROM", "POSTROUTING": "TO"}
     hooks = [Hook("mangle", chain, own + name) for chain, name in ways.items()]
-    command.make_chains(node.faults, Objects(chains=chains), hooks, family)
+    no_copies = f"-m mark --mark {DUPLICATED:#x}/{MARK_MASK:#x} -j RETURN"
+    for family in families.each(node.pod_cidr):
+        pods = ip_families.among(addresses, family.name)
+        chains = {
+            f"mangle/{own}FROM": (no_copies, *(f"-s {pod} {queue}" for pod in pods)),
+            f"mangle/{own}TO": (no_copies, *(f"-d {pod} {queue}" for pod in pods)),
+        }
+        command.make_chains(node.faults, Objects(chains=chains), hooks, family)
+        duplicates = pods and any(rule.settings.duplicate for rule in rules)
+        if duplicates and (error := command.run("nft", "-f-", text=_duplication(node, family))):
+            raise OSError(f"{NEEDS_DUP}: {error}")
+
+
+def _duplication(node: NodeNetwork, family: Family) -> str:
+    """Return the nftables table that copies marked packets, after all address translation."""
+    rule = (
+        f"meta mark & {MARK_MASK:#x} == {TO_DUPLICATE:#x} "
+        f"meta mark set meta mark ^ {TO_DUPLICATE ^ DUPLICATED:#x} dup to {family.ip} daddr"
+    )
+    chains = "".join(
+        f"chain {hook} {{ type filter hook {hook} priority 300; {rule}; }}\n"
+        for hook in ("input", "postrouting")
+    )
+    table = f"table {family.ip} {node.faults}"
+    return f"{table}\ndelete {table}\n{table} {{\n{chains}}}\n"

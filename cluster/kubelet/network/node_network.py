@@ -89,7 +89,7 @@ class NodeNetwork:
 
     @property
     def faults(self) -> str:
-        """The owner of the chains of iptables that `faults` makes."""
+        """The owner of the iptables chains, and the name of the nftables table, of link faults."""
         return f"{self.table}-faults"
 
 
@@ -105,6 +105,8 @@ def mtu() -> int:
 
 def set_up(data_dir: str, wanted: NodeNetwork) -> None:
     """Idempotent. Recorded first, so that `clear` finds it whatever happens. Raises OSError."""
+    if previous := recorded(data_dir):
+        forget_faults(previous)  # A killed kubelet leaves the inactive rules of its faults.
     write_json(os.path.join(data_dir, RECORD), asdict(wanted))
     with Netlink() as node:
         for address in filter(None, (*gateways(wanted.pod_cidr), wanted.name_server)):
@@ -188,6 +190,7 @@ def forget_tables(data_dir: str) -> None:
 def forget_faults(node: NodeNetwork) -> None:
     for family in families.each(node.pod_cidr):
         command.delete_chains(node.faults, family)
+        command.delete_table(node.faults, family)
 
 
 def _clean_up(function: str, tables: Sequence[str]) -> None:

@@ -1,61 +1,184 @@
-"""When a packet of a pod with a broken link arrives, if at all. Pure."""
+"""Decides whether a packet of a pod is dropped, delayed, corrupted or duplicated. Pure."""
 
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from ipaddress import ip_network
 
+from actors.injection import Evidence
 from actors.injection.impairment import Impairment
+from cluster.netfilter.ip_packets import PROTOCOLS
 from cluster.netfilter.packet_queue import POSTROUTING, Packet
 
 LONGEST_BACKLOG_S = 1.0
-"""A narrow link drops what would wait longer, so that senders slow down."""
+"""A link with limited bandwidth drops packets that would wait longer, so that senders slow down."""
+_DIRECTIONS = ("both", "out", "in")
+_CORRELATED = ("delay", "loss", "duplicate", "corrupt", "reorder")
 Lane = tuple[bytes, bool]
-"""A pod's address, and whether it is the direction towards it."""
+"""A pod's packed address, and whether the direction is towards the pod."""
 
 
-@dataclass(frozen=True, eq=False)
-class PacketRule(Impairment):
-    """For packets between `pods` and `peers`, which are packed addresses; no peers: anybody."""
+@dataclass(frozen=True, eq=False, kw_only=True)
+class PodLinksSettings(Impairment):
+    """The settings of the fault `pod-links`. Shares are between 0 and 1. Raises ValueError."""
 
-    pods: frozenset[bytes]
-    peers: frozenset[bytes] = frozenset()
-    one_way: bool = False
-    """Only those that the pods send."""
+    pods: Sequence[str]
+    peers: Sequence[str] = ()
+    """Addresses or CIDRs. Empty for all."""
+    direction: str = "both"
+    ports: Sequence[int] = ()
+    protocol: str = ""
     reorder: float = 0.0
     """The share of packets that skip the delay, as with netem. The others keep their order."""
-    _last_s: dict[Lane, float] = field(default_factory=dict, init=False)
+    reorder_gap: int = 0
+    """At most one in this many packets skips the delay."""
+    duplicate: float = 0.0
+    corrupt: float = 0.0
+    correlation: Mapping[str, float] = field(default_factory=dict)
+    """By effect: the probability that a packet gets the same random draw as the previous one."""
+
+    def __post_init__(self) -> None:
+        if self.direction not in _DIRECTIONS:
+            raise ValueError(f"direction must be both, out or in, not {self.direction!r}")
+        if self.protocol and self.protocol not in PROTOCOLS:
+            raise ValueError(f"protocol must be TCP, UDP or ICMP, not {self.protocol!r}")
+        if self.ports and self.protocol == "ICMP":
+            raise ValueError("ICMP has no ports: remove the ports or the protocol")
+        if not all(isinstance(port, int) and 0 < port < 65536 for port in self.ports):
+            raise ValueError(f"ports must be between 1 and 65535, not {list(self.ports)}")
+        if unknown := sorted(self.correlation.keys() - _CORRELATED):
+            raise ValueError(f"correlation has no key {unknown[0]}: use {', '.join(_CORRELATED)}")
+        shares = self.loss, self.duplicate, self.corrupt
+        if not all(0 <= each <= 1 for each in (*shares, self.reorder, *self.correlation.values())):
+            raise ValueError("shares and correlations must be between 0 and 1")
+        amounts = self.delay_s, self.jitter_s, self.bytes_per_s
+        if min(*amounts, self.reorder_gap) < 0:
+            raise ValueError("delay, jitter, bandwidth and reorder gap must not be negative")
+        if not (self.cut or any(shares) or any(amounts)):
+            raise ValueError(
+                "the fault has no effect: set a delay (which reordering needs too), jitter, loss, "
+                "duplication, corruption or a bandwidth"
+            )
+
+
+@dataclass
+class Verdict:
+    """What happens to a packet that is not dropped. `data` is set if the packet is corrupted."""
+
+    at_s: float
+    rules: Sequence[PacketRule] = ()
+    data: bytes = b""
+    is_duplicated: bool = False
+
+
+class PacketRule:
+    """The state of one injection. Raises ValueError for an invalid peer.
+
+    `links` maps the packed address of each target to the index of its link. A later pod with the
+    same address has another link, and so is not affected.
+    """
+
+    def __init__(
+        self, settings: PodLinksSettings, links: Mapping[bytes, int], observed: Evidence
+    ) -> None:
+        self.settings, self.links, self.observed = settings, links, observed
+        self._peers: dict[tuple[int, int], set[int]] = defaultdict(set)
+        for peer in (ip_network(each, strict=False) for each in settings.peers):
+            host_bits = peer.max_prefixlen - peer.prefixlen
+            prefix = int(peer.network_address) >> host_bits
+            self._peers[peer.max_prefixlen // 8, host_bits].add(prefix)
+        self._last_s: dict[Lane, float] = {}
+        self._in_order: dict[Lane, int] = defaultdict(int)
+        self._draws: dict[tuple[Lane, str], float] = {}
+        self._ports = frozenset(settings.ports)
+
+    def target_lane(self, packet: Packet) -> Lane | None:
+        """Return the packet's lane if the packet is from or to a target."""
+        inward = packet.hook == POSTROUTING
+        pod = packet.header.destination if inward else packet.header.source
+        return (pod, inward) if self.links.get(pod) == packet.link else None
 
     def lane(self, packet: Packet) -> Lane | None:
-        """None if this rule is not for it."""
-        inward = packet.hook == POSTROUTING
-        pod, peer = packet.source, packet.destination
-        if inward:
-            pod, peer = peer, pod
-        fits = pod in self.pods and (not self.peers or peer in self.peers)
-        return (pod, inward) if fits and not (inward and self.one_way) else None
+        """Return the packet's lane if the packet matches all filters."""
+        if (lane := self.target_lane(packet)) is None:
+            return None
+        settings, header, inward = self.settings, packet.header, lane[1]
+        matches = (
+            settings.direction in ("both", "in" if inward else "out")
+            and (not settings.protocol or header.protocol in PROTOCOLS[settings.protocol])
+            and (not self._ports or not self._ports.isdisjoint(header.ports))
+            and (not self._peers or self._is_peer(header.source if inward else header.destination))
+        )
+        return lane if matches else None
+
+    def _is_peer(self, address: bytes) -> bool:
+        return any(
+            size == len(address) and int.from_bytes(address) >> host_bits in prefixes
+            for (size, host_bits), prefixes in self._peers.items()
+        )
+
+    def _draw(self, lane: Lane, effect: str, randomness: random.Random) -> float:
+        """Return a uniform number. Repeating the previous one keeps the share of each effect."""
+        correlation = self.settings.correlation.get(effect, 0.0)
+        if (lane, effect) not in self._draws or randomness.random() >= correlation:
+            self._draws[lane, effect] = randomness.random()
+        return self._draws[lane, effect]
+
+    def _happens(self, lane: Lane, effect: str, randomness: random.Random) -> bool:
+        share: float = getattr(self.settings, effect)
+        return share > 0 and self._draw(lane, effect, randomness) < share
 
     def drops(self, lane: Lane, now_s: float, randomness: random.Random) -> bool:
-        is_full = self.backlog_s(lane, now_s) > LONGEST_BACKLOG_S
-        return self.cut or is_full or randomness.random() < self.loss
+        is_full = self.settings.backlog_s(lane, now_s) > LONGEST_BACKLOG_S
+        if is_dropped := self.settings.cut or is_full or self._happens(lane, "loss", randomness):
+            self.observed["packets dropped"] += 1
+        return is_dropped
 
-    def leaves_s(self, lane: Lane, size: int, now_s: float, randomness: random.Random) -> float:
-        """When a packet of `size` bytes has passed."""
-        sent_s = now_s + self.queue(size, lane, now_s)
-        if randomness.random() < self.reorder:
+    def impair(
+        self, lane: Lane, packet: Packet, verdict: Verdict, randomness: random.Random
+    ) -> None:
+        """Add this rule's effects to the verdict."""
+        at_s = self._departure_s(lane, packet.header.size_bytes, verdict.at_s, randomness)
+        if at_s > verdict.at_s:
+            verdict.at_s = at_s
+            self.observed["packets delayed"] += 1
+        offset, size = packet.header.payload_offset, packet.header.size_bytes
+        if offset < size == len(packet.data) and self._happens(lane, "corrupt", randomness):
+            data = bytearray(packet.data)
+            data[randomness.randrange(offset, size)] ^= 1 << randomness.randrange(8)
+            verdict.data = bytes(data)
+            self.observed["packets corrupted"] += 1
+        if self._happens(lane, "duplicate", randomness):
+            verdict.is_duplicated = True
+            self.observed["packets duplicated"] += 1
+
+    def _departure_s(self, lane: Lane, size: int, now_s: float, randomness: random.Random) -> float:
+        settings, last_s = self.settings, self._last_s.get(lane, 0.0)
+        sent_s = now_s + settings.queue(size, lane, now_s)
+        self._in_order[lane] += 1
+        may_skip = self._in_order[lane] >= settings.reorder_gap
+        if may_skip and self._happens(lane, "reorder", randomness):
+            self._in_order[lane] = 0
+            if last_s > sent_s:
+                self.observed["packets reordered"] += 1
             return sent_s
-        self._last_s[lane] = max(sent_s + self.latency_s(randomness), self._last_s.get(lane, 0.0))
+        latency_s = settings.delay_s + settings.jitter_s * self._draw(lane, "delay", randomness)
+        self._last_s[lane] = max(sent_s + latency_s, last_s)
         return self._last_s[lane]
 
 
-def arrival_s(
+def decide(
     rules: Iterable[PacketRule], packet: Packet, now_s: float, randomness: random.Random
-) -> float | None:
-    """None: it is dropped. The delays of several rules add up."""
-    fitting = [(rule, lane) for rule in rules if (lane := rule.lane(packet))]
-    if any(rule.drops(lane, now_s, randomness) for rule, lane in fitting):
+) -> Verdict | None:
+    """Return None if the packet is dropped. The delays of several rules add up."""
+    matching = {rule: lane for rule in rules if (lane := rule.lane(packet))}
+    # Every rule is asked, so that each of two overlapping cuts has evidence.
+    if sum(rule.drops(lane, now_s, randomness) for rule, lane in matching.items()):
         return None
-    for rule, lane in fitting:
-        now_s = rule.leaves_s(lane, packet.size_bytes, now_s, randomness)
-    return now_s
+    verdict = Verdict(now_s, tuple(matching))
+    for rule, lane in matching.items():
+        rule.impair(lane, packet, verdict, randomness)
+    return verdict

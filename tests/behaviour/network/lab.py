@@ -11,15 +11,18 @@ import contextlib
 import os
 import socket
 import threading
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any, TypeVar
+from uuid import uuid4
 
 from patience import seconds
 
+from actors.injection import Evidence, Fault, Injection
+from actors.injection.inject import HEAL, inject
 from actors.seams import system_seams
 from cluster.kubelet.network import availability, namespaces, node_network
 from cluster.kubelet.network.node_network import NodeNetwork
@@ -116,16 +119,24 @@ class Lab:
     def data_dir(self, node: str) -> str:
         return str(self._folder / node)
 
-    def pod(self, node: str, number: int) -> str:
+    def pod(self, node: str, number: int, uid: str = "") -> str:
         """A new pod's address. It says its address, and whose request it got, at port 8080."""
         address = f"{pod_range(node)[:-5]}.{number}"
         networks = PodNetworks(self.data_dir(node), gateways(self.ranges(node)), 1500)
         addresses = self.of(address, ipv6(address)).split(",")
-        self.run(networks.attach(address, addresses, {}))
+        self.run(networks.attach(uid or address, addresses, {}))
         for each in addresses:
-            self._places[each] = networks.path(address)
+            self._places[each] = networks.path(uid or address)
             self.serve(each, each, 8080)
         return address
+
+    def delete_pod(self, address: str, uid: str = "") -> None:
+        """Stop the pod's servers and release its network."""
+        for server in self._servers:
+            with contextlib.suppress(OSError):
+                if server.getsockname()[0] in (address, ipv6(address)):
+                    server.shutdown(socket.SHUT_RDWR)
+        self.run(PodNetworks(self.data_dir(node_of(address)), (), 1500).detach(uid or address))
 
     def serve(self, place: str, address: str, port: int) -> None:
         for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
@@ -147,6 +158,16 @@ class Lab:
     ) -> tuple[str, str]:
         """Which pod answers there, and the client's address that it sees. Raises OSError."""
         return self.at(place, partial(_ask, address, port, protocol, seconds(patience_s)))
+
+    @contextlib.contextmanager
+    def injected(self, fault: Fault, settings: Mapping[str, Any]) -> Iterator[Evidence]:
+        """Check and inject a fault for the duration of the block, and yield its evidence."""
+        injection, own = Injection("tested", settings, 3600, uuid4().hex), {"tested": fault}
+        self.run(inject(system_seams(), injection, own))
+        try:
+            yield injection.observed
+        finally:
+            self.run(inject(system_seams(), Injection(HEAL, id=injection.id)))
 
     def close(self) -> None:
         for server in self._servers:

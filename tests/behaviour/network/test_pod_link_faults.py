@@ -9,16 +9,19 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 from lab import NODES, OUTSIDE, Lab, Services, bound, endpoints, ipv6, node_of, service, udp_client
-from patience import seconds
+from patience import eventually, seconds
 
 from actors.errors import ActorError
+from actors.injection import Evidence, Injection
 from actors.seams.randomness import seeded_randomness
 from cluster.kubelet.network import availability, node_network
 from cluster.kubelet.network.faults import PodLinkFaults
+from cluster.kubelet.network.shaper import SERVICES_MISSED
 from cluster.netfilter import command
 
 TRIAL = ("unshare", "--net", "iptables", "-t", "mangle", "-A", "INPUT", "-j", "NFQUEUE")
@@ -26,6 +29,7 @@ WHY_NOT = availability.why_not() or command.run(*TRIAL)
 pytestmark = pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)
 WITHOUT_IPV6 = availability.why_not_ipv6()
 WEB, CLIENT, OTHER, SERVICE = "10.16.1.2", "10.16.2.2", "10.16.2.3", "10.17.0.5"
+HOST = "10.16.1.1"
 SEED = 1
 
 
@@ -44,12 +48,10 @@ class Links:
         return self.lab.run(in_the_loop())
 
     @contextlib.contextmanager
-    def broken(self, pod: str, **settings: Any) -> Iterator[None]:
-        undo = self.do(partial(self.faults[node_of(pod)].begin, {"pods": [pod], **settings}))
-        try:
-            yield
-        finally:
-            self.do(undo)
+    def broken(self, pod: str, **settings: Any) -> Iterator[Evidence]:
+        fault = self.faults[node_of(pod)].faults()["pod-links"]
+        with self.lab.injected(fault, {"pods": [pod], **settings}) as self.observed:
+            yield self.observed
 
     def reaches(self, place: str, address: str, port: int = 8080) -> bool:
         return bool(self.lab.ask(place, address, port, patience_s=10))
@@ -101,6 +103,7 @@ def test_a_pod_that_is_cut_off_reaches_nobody_and_nobody_reaches_it(links: Links
         assert links.is_cut(WEB, CLIENT)
         assert links.reaches(CLIENT, OTHER)
     assert links.reaches(CLIENT, WEB)
+    assert links.observed["packets dropped"] >= 4
     assert "NFQUEUE" not in links.rules()
 
 
@@ -119,7 +122,7 @@ def test_a_cut_between_two_pods_holds_through_a_service_too(links: Links, mode: 
 def test_a_cut_of_one_way_lets_the_pod_hear_but_not_speak(links: Links) -> None:
     with (
         links.datagrams(CLIENT, WEB) as (sending, getting),
-        links.broken(WEB, cut=True, one_way=True),
+        links.broken(WEB, cut=True, direction="out"),
     ):
         sending.send(b"heard")
         assert getting.recv(100) == b"heard"
@@ -137,6 +140,8 @@ def test_packets_that_skip_the_delay_overtake_the_others_and_all_arrive(links: L
     arrived = links.arriving(80, delay_s=600, reorder=0.25)
     assert sorted(arrived) == [*range(80)]
     assert arrived != sorted(arrived)
+    assert links.observed["packets reordered"] > 0
+    assert links.observed["packets delayed"] > 0
 
 
 def test_jitter_alone_keeps_the_order(links: Links) -> None:
@@ -175,27 +180,134 @@ def test_ipv6_is_cut_too(links: Links) -> None:
         assert links.reaches(ipv6(OTHER), ipv6(WEB))
 
 
-def test_a_fault_ends_with_its_kubelet_and_its_rules_with_the_node(links: Links) -> None:
+def test_a_cut_of_incoming_packets_lets_the_pod_send(links: Links) -> None:
+    with (
+        links.datagrams(WEB, CLIENT) as (sending, getting),
+        links.broken(WEB, cut=True, direction="in"),
+    ):
+        sending.send(b"sent")
+        assert getting.recv(100) == b"sent"
+        assert links.is_cut(CLIENT, WEB)
+
+
+def test_only_the_chosen_external_range_port_and_protocol_are_cut(links: Links) -> None:
+    for port in (7000, 7001):
+        links.lab.serve("outside", OUTSIDE, port)
+    chosen = {"peers": ["198.51.100.0/24"], "ports": [7000, 8080], "protocol": "TCP"}
+    with links.broken(CLIENT, cut=True, **chosen) as observed:
+        assert links.reaches(CLIENT, OUTSIDE, 7001)
+        assert links.lab.ask(CLIENT, OUTSIDE, 7000, "UDP", patience_s=10)
+        assert links.reaches(CLIENT, WEB)
+        assert links.reaches(OTHER, OUTSIDE, 7000)
+        assert not observed
+        assert links.is_cut(CLIENT, OUTSIDE, 7000)
+        eventually(lambda: observed.get("packets dropped"))
+    assert links.reaches(CLIENT, OUTSIDE, 7000)
+
+
+def test_duplicated_packets_arrive_twice(links: Links) -> None:
+    with links.datagrams(CLIENT, WEB) as (sending, getting):
+        with links.broken(CLIENT, duplicate=1.0, protocol="UDP") as observed:
+            sending.send(b"twice")
+            assert [getting.recv(100), getting.recv(100)] == [b"twice"] * 2
+        sending.send(b"once")
+        sending.send(b"end")
+        assert [getting.recv(100), getting.recv(100)] == [b"once", b"end"]
+    assert observed == {"packets duplicated": 1}
+    assert "faults" not in links.do(partial(subprocess.getoutput, "nft list tables"))
+
+
+@pytest.mark.parametrize(
+    ("direction", "address"), [("in", SERVICE), ("out", SERVICE), ("out", HOST)]
+)
+def test_duplicates_have_the_addresses_of_the_original(
+    links: Links, direction: str, address: str
+) -> None:
+    if address == HOST:
+        links.lab.serve("machine", HOST, 80)
+    with contextlib.closing(Services(links.lab, "nftables")) as services:
+        services.apply(service(SERVICE, "UDP"), endpoints(WEB, protocol="UDP"))
+        with (
+            links.broken(CLIENT, duplicate=1.0, direction=direction),
+            links.lab.at(CLIENT, partial(udp_client, address, 80)) as client,
+        ):
+            client.send(b"?")
+            assert client.recv(100) == client.recv(100)
+        services.apply()
+
+
+def test_corrupted_packets_reach_the_pod_and_fail_its_checksum_test(links: Links) -> None:
+    def checksum_errors() -> int:
+        text = links.lab.at(WEB, Path("/proc/thread-self/net/snmp").read_text)
+        names, values = (line.split() for line in text.splitlines() if line.startswith("Udp:"))
+        return int(values[names.index("InCsumErrors")])
+
+    before = checksum_errors()
+    arrived = links.arriving(80, corrupt=0.5)
+    assert len(arrived) == 80 - links.observed["packets corrupted"] < 60
+    assert checksum_errors() > before
+
+
+def test_a_proxy_mode_that_hides_the_peer_is_named_in_the_evidence(links: Links) -> None:
+    with contextlib.closing(Services(links.lab, "userspace")) as services:
+        services.apply(service(SERVICE), endpoints(WEB))
+        with links.broken(CLIENT, peers=[WEB], cut=True) as observed:
+            assert links.reaches(CLIENT, SERVICE, 80)
+        assert observed == {SERVICES_MISSED: 0}
+
+
+def test_a_later_pod_with_the_same_address_does_not_inherit_the_fault(links: Links) -> None:
+    pod = links.lab.pod("node-0", 9)
+    with links.broken(pod, cut=True):
+        assert links.is_cut(CLIENT, pod)
+        links.lab.delete_pod(pod)
+        links.lab.pod("node-0", 9, uid="later")
+        assert links.reaches(CLIENT, pod)
+
+
+def test_a_fault_ends_with_its_kubelet_and_the_next_start_removes_its_rules(links: Links) -> None:
     dying = PodLinkFaults(folder := links.lab.data_dir("node-0"), seeded_randomness(SEED))
-    links.do(partial(dying.begin, {"pods": [WEB], "cut": True}))
+    cut = Injection("pod-links", {"pods": [WEB], "cut": True})
+    links.lab.run(dying.faults()["pod-links"].begin(cut))
     assert links.is_cut(CLIENT, WEB)
     links.do(dying._shaper.close)  # as the kernel does for a process that is killed
     assert links.reaches(CLIENT, WEB)
     assert "NFQUEUE" in links.rules()
-    links.do(partial(node_network.forget_tables, folder))
-    assert "RK-" not in links.rules()
+    links.do(partial(node_network.set_up, folder, node_network.recorded(folder)))
+    assert "NFQUEUE" not in links.rules()
 
 
-@pytest.mark.parametrize("address", ["10.16.1.1", CLIENT, OUTSIDE])
-def test_what_is_no_pod_of_the_node_is_refused(links: Links, address: str) -> None:
-    with pytest.raises(ActorError, match="is no address of a pod"):
-        links.do(partial(links.faults["node-0"].begin, {"pods": [address], "cut": True}))
+@pytest.mark.parametrize(
+    ("settings", "reason"),
+    [
+        *(({"pods": [each]}, "not the address of a pod") for each in (HOST, CLIENT, OUTSIDE)),
+        ({"pods": ["10.16.1.77", "fd00:16::177"][: 1 if WITHOUT_IPV6 else 2]}, "no running pod"),
+        ({"peers": ["example.test"]}, "example.test"),
+        ({"direction": "up"}, "direction must be"),
+        ({"protocol": "ICMP", "ports": [80]}, "ICMP has no ports"),
+        ({"correlation": {"jitter": 0.5}}, "no key jitter"),
+        ({"loss": 25}, "between 0 and 1"),
+        ({"cut": False, "reorder": 0.5}, "has no effect"),
+    ],
+)
+def test_the_check_refuses_what_cannot_work(links: Links, settings: Any, reason: str) -> None:
+    injection = Injection("pod-links", {"pods": [WEB], "cut": True, **settings})
+    with pytest.raises(ActorError, match=reason):
+        links.lab.run(links.faults["node-0"].faults()["pod-links"].check(injection))
+
+
+def test_a_node_without_pod_networks_refuses_the_fault(links: Links, tmp_path: Path) -> None:
+    fault = PodLinkFaults(str(tmp_path), seeded_randomness(SEED)).faults()["pod-links"]
+    with pytest.raises(ActorError, match="share the host's network"):
+        links.lab.run(fault.check(Injection("pod-links", {"pods": [WEB], "cut": True})))
 
 
 def test_without_iptables_the_fault_is_refused_with_the_reason(links: Links, monkeypatch) -> None:
+    fault = links.faults["node-0"].faults()["pod-links"]
     monkeypatch.setenv("PATH", "")
-    with pytest.raises(ActorError, match="need iptables"):
-        links.do(partial(links.faults["node-0"].begin, {"pods": [WEB], "cut": True}))
+    for step in (fault.check, fault.begin):
+        with pytest.raises(ActorError, match="need iptables"):
+            links.lab.run(step(Injection("pod-links", {"pods": [WEB], "cut": True})))
     monkeypatch.undo()
     with links.broken(WEB, cut=True):
         assert links.is_cut(CLIENT, WEB)

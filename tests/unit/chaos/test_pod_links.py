@@ -8,8 +8,6 @@ from typing import Any
 from actors.seams.randomness import seeded_randomness
 from cluster.chaos.actions import Actions
 from cluster.chaos.experiment import read
-from cluster.kubelet.network.packet_rules import LONGEST_BACKLOG_S, PacketRule, arrival_s
-from cluster.netfilter.packet_queue import Packet
 from cluster.simulation.experiments import refusals
 
 ZONES = {"node-0": "a", "node-1": "a", "node-2": "b"}
@@ -51,7 +49,7 @@ def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_net
     actions = Actions(cluster, cluster, seeded_randomness(1))
     done = asyncio.run(actions.do(between_zones().faults[0]))
     assert sorted(done.targets) == ["a0", "a1"]
-    cut = {"cut": True, "peers": ["10.16.3.2"], "one_way": False}
+    cut = {"cut": True, "peers": ["10.16.3.2"], "direction": "both"}
     assert cluster.told == {
         "node-0": {**cut, "pods": ["10.16.1.2"]},
         "node-1": {**cut, "pods": ["10.16.2.2"]},
@@ -60,10 +58,3 @@ def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_net
 
 def test_simulations_refuse_it() -> None:
     assert [*refusals(between_zones())] == ["spec.faults[0]: links of pods are not simulated"]
-
-
-def test_a_narrow_link_drops_what_would_wait_too_long() -> None:
-    rules = [PacketRule(frozenset({b"pod"}), bytes_per_s=1000 / LONGEST_BACKLOG_S)]
-    packet = Packet(1, 0, b"pod", b"peer", 500)
-    times = [arrival_s(rules, packet, 0.0, seeded_randomness(1)) for _ in range(4)]
-    assert times == [*(share * LONGEST_BACKLOG_S for share in (0.5, 1.0, 1.5)), None]

@@ -1,0 +1,100 @@
+"""Reads a node's packet queue and gives each packet its verdict at the right time."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import logging
+from collections.abc import Sequence
+from ipaddress import ip_address, ip_network
+
+from actors.seams import Randomness
+from cluster.kubelet.network import packet_rules
+from cluster.kubelet.network.node_network import NodeNetwork
+from cluster.kubelet.network.packet_rules import PacketRule, Verdict
+from cluster.machinery import ip_families
+from cluster.netfilter import packet_queue
+from cluster.netfilter.packet_queue import INPUT, Packet, PacketQueue
+
+log = logging.getLogger(__name__)
+
+MARK_MASK, TO_DUPLICATE, DUPLICATED = 0xFFFF0000, 0x524B0000, 0x524C0000
+"""Packet marks. The lower bits belong to the proxy."""
+SERVICES_MISSED = "packets matched through Services (needs the proxy mode nftables or iptables)"
+"""A counter that appears, and stays 0, when traffic to a Service could not be matched."""
+_BATCH = 100
+"""The number of packets that are read in one turn of the kubelet's event loop."""
+_DNS_PORT = 53
+
+
+class Shaper:
+    """`rules` is shared with the owner, which changes it. Raises OSError."""
+
+    def __init__(
+        self, node: NodeNetwork, rules: Sequence[PacketRule], randomness: Randomness
+    ) -> None:
+        self._queue, self._rules, self._randomness = PacketQueue(node.number), rules, randomness
+        self._services = [ip_network(each) for each in ip_families.each(node.service_cidr)]
+        self._held: list[tuple[float, int, int, Verdict]] = []
+        self._timer: asyncio.TimerHandle | None = None
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._queue.fileno(), self._take, _BATCH)
+
+    def _take(self, most: int) -> None:
+        for packet in self._queue.packets(most):
+            verdict = packet_rules.decide(self._rules, packet, self._loop.time(), self._randomness)
+            if verdict is None:
+                self._queue.decide(packet.id, passes=False)
+                continue
+            heapq.heappush(self._held, (verdict.at_s, packet.id, packet.mark, verdict))
+            if packet.hook == INPUT and not verdict.rules and self._is_for_service(packet):
+                self._report_missed(packet)
+        self._release_due()
+
+    def _is_for_service(self, packet: Packet) -> bool:
+        """Whether IPVS or the userspace proxy has yet to choose the pod that gets this packet.
+
+        Cluster DNS and the API server, which has the first address, are not pods.
+        """
+        address = ip_address(packet.header.destination)
+        is_service = any(address in each and address != each[1] for each in self._services)
+        return is_service and _DNS_PORT not in packet.header.ports
+
+    def _report_missed(self, packet: Packet) -> None:
+        for rule in self._rules:
+            is_filtered = rule.settings.peers or rule.settings.ports
+            if is_filtered and rule.target_lane(packet) and SERVICES_MISSED not in rule.observed:
+                rule.observed[SERVICES_MISSED] = 0
+                log.warning(
+                    "fault pod-links cannot match traffic to the Service at %s by peer or port: "
+                    "use the proxy mode nftables or iptables",
+                    ip_address(packet.header.destination),
+                )
+
+    def release(self, rule: PacketRule) -> None:
+        """Release the packets that a rule has delayed, in the order in which they were due."""
+        held, self._held = sorted(self._held), []
+        for entry in held:
+            if rule in entry[-1].rules:
+                self._accept(*entry[1:])
+            else:
+                self._held.append(entry)
+        self._release_due()
+
+    def _release_due(self) -> None:
+        while self._held and self._held[0][0] <= self._loop.time():
+            self._accept(*heapq.heappop(self._held)[1:])
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._held:
+            self._timer = self._loop.call_at(self._held[0][0], self._release_due)
+
+    def _accept(self, packet_id: int, mark: int, verdict: Verdict) -> None:
+        mark = mark & ~MARK_MASK | TO_DUPLICATE if verdict.is_duplicated else 0
+        self._queue.decide(packet_id, passes=True, data=verdict.data, mark=mark)
+
+    def close(self) -> None:
+        """Accept the packets that are still queued after the last rule, and close the queue."""
+        self._loop.remove_reader(self._queue.fileno())
+        self._take(packet_queue.MOST_PACKETS)
+        self._queue.close()

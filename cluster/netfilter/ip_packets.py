@@ -1,0 +1,48 @@
+"""Reads the addresses, protocol and ports of IPv4 and IPv6 packets. Pure."""
+
+from __future__ import annotations
+
+import struct
+from typing import NamedTuple
+
+PROTOCOLS = {"TCP": (6,), "UDP": (17,), "ICMP": (1, 58)}
+_WITH_PORTS = (6, 17, 132)
+_IPV6_OPTIONS, _IPV6_FRAGMENT = (0, 43, 60), 44
+_IPV6_HEADER_BYTES = 40
+
+
+class Header(NamedTuple):
+    """Addresses are packed. `ports` has the source and destination port, or is empty."""
+
+    source: bytes
+    destination: bytes
+    size_bytes: int
+    protocol: int = 0
+    ports: tuple[int, ...] = ()
+    payload_offset: int = 0
+
+
+def parse(data: bytes) -> Header:
+    """Parse a packet whose fixed IP header the kernel has validated."""
+    if data[0] >> 4 == 4:
+        size, fragment, protocol, source, destination = struct.unpack_from("!2xH2xHxB2x4s4s", data)
+        offset, is_first = (data[0] & 0xF) * 4, not fragment & 0x1FFF
+    else:
+        size, protocol, source, destination = struct.unpack_from("!4xHBx16s16s", data)
+        size += _IPV6_HEADER_BYTES
+        protocol, offset, is_first = _skip_extensions(data, protocol)
+    has_ports = is_first and protocol in _WITH_PORTS and len(data) >= offset + 4
+    ports = struct.unpack_from("!HH", data, offset) if has_ports else ()
+    return Header(source, destination, size, protocol, ports, offset)
+
+
+def _skip_extensions(data: bytes, protocol: int) -> tuple[int, int, bool]:
+    """Return the transport protocol, its offset, and whether this is the first fragment."""
+    offset = _IPV6_HEADER_BYTES
+    while protocol in (*_IPV6_OPTIONS, _IPV6_FRAGMENT) and len(data) >= offset + 8:
+        following, length, fragment = struct.unpack_from("!BBH", data, offset)
+        if protocol == _IPV6_FRAGMENT and fragment >> 3:
+            return following, offset + 8, False
+        offset += 8 if protocol == _IPV6_FRAGMENT else (length + 1) * 8
+        protocol = following
+    return protocol, offset, True
