@@ -1,77 +1,163 @@
-"""Name resolution that fails for a while, as an experiment asks: see `actors.injection`."""
+"""DNS faults for chosen names and clients: see `actors.injection`.
+
+The DNS servers of all nodes on a host share one address, and any of them may get a pod's query. So
+a fault for some pods must be injected into all of these servers.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import asyncio
+import contextlib
+import socket
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
+from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Any
 
 import dnslib
 
+from actors.errors import ActorError
+from actors.injection import Fault, Injection
 from actors.seams import Seams
 from actors.settings import read
+from actors.tasks import alongside
 from cluster.dns import messages
+from cluster.machinery import ip_families, wildcards
 
 if TYPE_CHECKING:
     from cluster.dns.server import Responder
 
-Undo = Callable[[], None]
-NO_ANSWER, DELAY = "NoAnswer", "Delay"
-"""The other effects are response codes: SERVFAIL and NXDOMAIN."""
+NO_ANSWER, DELAY, RANDOM = "NoAnswer", "Delay", "Random"
+_EFFECTS = (NO_ANSWER, DELAY, RANDOM, "SERVFAIL", "NXDOMAIN")
+_RANDOM_RANGES = {"A": ip_network("198.18.0.0/15"), "AAAA": ip_network("2001:db8::/32")}
+"""These ranges are reserved, so that clients do not connect to a stranger's host."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Rule:
-    """What queries for these names meet."""
+class DnsFaultSettings:
+    """The settings of the fault `dns`. Raises ValueError."""
 
     effect: str
-    names: Sequence[str]
-    """Patterns, such as `*.svc.cluster.local`."""
-    share: float
-    """Of the queries."""
-    delay_s: float
+    names: Sequence[str] = ()
+    """Patterns with `*` and `?`, such as `*.svc.cluster.local`. Empty for all names."""
+    clients: Sequence[str] = ()
+    """Pod addresses. Empty for all clients."""
+    share: float = 1.0
+    delay_s: float = 0.0
+
+    def __post_init__(self) -> None:
+        if self.effect not in _EFFECTS:
+            raise ValueError(f"effect must be one of {', '.join(_EFFECTS)}, not {self.effect!r}")
+        if not 0 < self.share <= 1:
+            raise ValueError(f"the share of queries must be above 0 and at most 1: {self.share}")
+        if self.effect == DELAY and self.delay_s <= 0:
+            raise ValueError("the effect Delay needs a delay above 0")
+
+
+class _Rule:
+    """The state of one injection. Raises ActorError."""
+
+    def __init__(self, injection: Injection) -> None:
+        try:
+            self.settings = read(DnsFaultSettings, injection.settings)
+            self.clients = {str(ip_address(each)) for each in self.settings.clients}
+        except ValueError as error:
+            raise ActorError(f"cannot inject the DNS fault: {error}") from error
+        self._patterns = [each.lower().rstrip(".") for each in self.settings.names] or ["*"]
+        self.observed, self.finished = injection.observed, asyncio.Event()
+
+    def matches(self, query: Any, client: str) -> bool:
+        if self.clients and ip_families.canonical(client) not in self.clients:
+            return False
+        if self.settings.effect == RANDOM and messages.type_of(query) not in _RANDOM_RANGES:
+            return False
+        name = messages.name_of(query)
+        return any(wildcards.matches(pattern, name) for pattern in self._patterns)
 
 
 class DnsFaults:
-    """Stands before one responder while it has rules."""
+    """Intercepts the queries of one responder, and bypasses its cache, while a fault is active."""
 
     def __init__(self, responder: Responder, seams: Seams) -> None:
         self._responder, self._seams = responder, seams
         self._respond = responder.respond
-        self._rules: list[Rule] = []
+        self._rules: list[_Rule] = []
 
-    def begin(self, settings: Mapping[str, Any]) -> Undo:
-        """Raises ValueError for settings that cannot be."""
-        rule = read(Rule, settings)
+    def faults(self, problem: str = "") -> dict[str, Fault]:
+        """`problem` says why the server does not listen, if it does not."""
+        return {"dns": Fault(self._begin, lambda injection: _check(injection, problem))}
+
+    def _begin(self, injection: Injection) -> Callable[[], None]:
+        rule = _Rule(injection)
         if not self._rules:
             vars(self._responder).update(respond=self._answer, known=lambda data: None)
         self._rules.append(rule)
         return lambda: self._end(rule)
 
-    def _end(self, rule: Rule) -> None:
+    def _end(self, rule: _Rule) -> None:
         self._rules.remove(rule)
+        rule.finished.set()
         if not self._rules:
             for name in ("respond", "known"):
                 vars(self._responder).pop(name)
 
-    async def _answer(self, data: bytes, **options: Any) -> bytes | None:
-        for rule in (*self._rules,):  # one may end meanwhile
-            if not self._hits(rule, data):
+    async def _answer(self, data: bytes, *, client: str = "", **options: Any) -> bytes | None:
+        query, randomness = _parse(data), self._seams.randomness
+        for rule in (*self._rules,) if query is not None else ():
+            if rule.finished.is_set() or not rule.matches(query, client):
                 continue
-            if rule.effect == NO_ANSWER:
-                return None
-            if rule.effect != DELAY:
-                query = dnslib.DNSRecord.parse(data)
-                code = getattr(dnslib.RCODE, rule.effect)
-                return bytes(messages.failure(query, code).pack())
-            await self._seams.clock.sleep(rule.delay_s)
-        return await self._respond(data, **options)
+            if randomness.random() >= rule.settings.share:
+                continue
+            if rule.settings.effect != DELAY:
+                return self._wrong_response(rule, query)
+            rule.observed["queries delayed"] += 1
+            delay = self._seams.clock.sleep(rule.settings.delay_s)
+            async with alongside(delay, rule.finished.wait()) as waits:
+                await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        return await self._respond(data, client=client, **options)
 
-    def _hits(self, rule: Rule, data: bytes) -> bool:
-        try:
-            name = messages.name_of(dnslib.DNSRecord.parse(data))
-        except Exception:  # dnslib lets struct.error and others through; the responder tells it
-            return False
-        named = any(fnmatchcase(name, pattern.lower().rstrip(".")) for pattern in rule.names)
-        return named and self._seams.randomness.random() < rule.share
+    def _wrong_response(self, rule: _Rule, query: Any) -> bytes | None:
+        """No response may be cached: errors have no SOA record, and addresses a TTL of 0."""
+        effect = rule.settings.effect
+        if effect == NO_ANSWER:
+            rule.observed["queries dropped"] += 1
+            return None
+        if effect == RANDOM:
+            rule.observed["queries given a random address"] += 1
+            addresses = _RANDOM_RANGES[messages.type_of(query)]
+            address = addresses[self._seams.randomness.randrange(addresses.num_addresses)]
+            return bytes(messages.uncached_address(query, str(address)).pack())
+        rule.observed["queries failed"] += 1
+        return bytes(messages.failure(query, getattr(dnslib.RCODE, effect)).pack())
+
+
+def _parse(data: bytes) -> Any | None:
+    """Return None for anything but a query with one question. The responder handles the rest."""
+    try:
+        query = dnslib.DNSRecord.parse(data)
+    except Exception:  # dnslib lets struct.error and others through.
+        return None
+    return query if not query.header.qr and len(query.questions) == 1 else None
+
+
+def _check(injection: Injection, problem: str) -> None:
+    if problem:
+        raise ActorError(f"cannot inject the DNS fault: cluster DNS {problem}")
+    for client in sorted(_Rule(injection).clients):
+        if _is_host_address(client):
+            raise ActorError(
+                f"cannot inject the DNS fault for the pod at {client}: it shares the host's "
+                "network, so its queries look like those of other pods; target nodes instead"
+            )
+
+
+def _is_host_address(address: str) -> bool:
+    """Ask the routing table, without sending a packet: a local address is its own source."""
+    parsed = ip_address(address)
+    if parsed.is_loopback:
+        return True
+    family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((address, 53))
+        return ip_address(probe.getsockname()[0]) == parsed
+    return False

@@ -139,6 +139,13 @@ def pack_for_udp(message: Any, limit: int) -> bytes:
     return bytes(message.truncate().pack())
 
 
+def uncached_address(query: Any, address: str) -> Any:
+    """Build a response to an A or AAAA query, with a TTL of 0."""
+    message, type_ = query.reply(ra=1, aa=1), type_of(query)
+    message.add_answer(_record(query.q.qname, type_, _RDATA[type_](address), 0))
+    return message
+
+
 def failure(query: Any, code: int) -> Any:
     message = query.reply(ra=1, aa=0)
     message.header.rcode = code

@@ -46,8 +46,10 @@ class Responder:
         """What `respond` would say to a UDP client, if it has said so before."""
         return self._sent.find(self._current(), data)
 
-    async def respond(self, data: bytes, *, tcp: bool, aliases: int = 0) -> bytes | None:
-        """None for what is no query, as answering strangers' noise helps nobody."""
+    async def respond(
+        self, data: bytes, *, tcp: bool, aliases: int = 0, client: str = ""
+    ) -> bytes | None:
+        """Return None if `data` is not a query. `client` is the sender's address, for faults."""
         try:
             query = dnslib.DNSRecord.parse(data)
         except Exception as error:  # dnslib lets struct.error and others through
@@ -58,7 +60,7 @@ class Responder:
         if query.header.opcode != 0:
             return bytes(messages.failure(query, dnslib.RCODE.NOTIMP).pack())
         try:
-            return await self._reply(query, data, tcp=tcp, aliases=aliases)
+            return await self._reply(query, data, tcp=tcp, aliases=aliases, client=client)
         except (
             dnslib.DNSError,
             dnslib.DNSLabelError,
@@ -69,13 +71,15 @@ class Responder:
             log.info("failed to encode the response for %s: %s", messages.name_of(query), error)
             return bytes(messages.failure(query, dnslib.RCODE.SERVFAIL).pack())
 
-    async def _reply(self, query: Any, data: bytes, *, tcp: bool, aliases: int) -> bytes:
+    async def _reply(
+        self, query: Any, data: bytes, *, tcp: bool, aliases: int, client: str
+    ) -> bytes:
         message = self._from_zone(query)
         if message is None:
             return await self._forwarded(query, data, tcp=tcp)
         has_alias = messages.is_alias_only(message)
         if has_alias and aliases < _ALIASES_MAX:
-            await self._follow_alias(query, message, aliases + 1)
+            await self._follow_alias(query, message, aliases + 1, client)
         if tcp:
             return bytes(message.pack())
         answer = messages.pack_for_udp(message, messages.udp_limit(query))
@@ -90,10 +94,10 @@ class Responder:
             return messages.failure(query, dnslib.RCODE.SERVFAIL)
         return messages.reply(query, known, self._rotation)
 
-    async def _follow_alias(self, query: Any, message: Any, aliases: int) -> None:
+    async def _follow_alias(self, query: Any, message: Any, aliases: int, client: str) -> None:
         """Stub resolvers do not ask again: what the alias stands for belongs in the answer."""
         wanted = messages.question(str(message.rr[0].rdata), query)
-        reply = await self.respond(bytes(wanted.pack()), tcp=True, aliases=aliases)
+        reply = await self.respond(bytes(wanted.pack()), tcp=True, aliases=aliases, client=client)
         if reply is not None:
             message.add_answer(*dnslib.DNSRecord.parse(reply).rr)
 
@@ -119,7 +123,7 @@ class UdpServer(asyncio.DatagramProtocol):
             self._tasks.run("dns query", self._answer(data, addr))
 
     async def _answer(self, data: bytes, addr: tuple[str | int, ...]) -> None:
-        reply = await self._responder.respond(data, tcp=False)
+        reply = await self._responder.respond(data, tcp=False, client=str(addr[0]))
         if reply is not None and not self._transport.is_closing():
             self._transport.sendto(reply, addr)
 
@@ -138,6 +142,7 @@ class TcpServer(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self._client = (transport.get_extra_info("peername") or ("",))[0]
         TcpServer.open_count += 1
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(_TCP_IDLE_TIMEOUT_S, self._transport.abort)
@@ -158,7 +163,7 @@ class TcpServer(asyncio.Protocol):
                 break
             query, self._data = self._data[2:size], self._data[size:]
             self._queries += 1
-            reply = await self._responder.respond(query, tcp=True)
+            reply = await self._responder.respond(query, tcp=True, client=self._client)
             if reply is None or self._queries > _TCP_QUERIES_MAX:
                 self._transport.close()
                 return
@@ -264,7 +269,7 @@ class DnsServer:
 
     def faults(self) -> dict[str, Fault]:
         """Return the DNS faults that can be injected: see `actors.injection`."""
-        return {"dns": Fault(lambda injection: self._faults.begin(injection.settings))}
+        return self._faults.faults(self._problem)
 
     async def health(self) -> Health:
         ready = bool(self._informers) and all(i.has_synced for i in self._informers)
