@@ -19,11 +19,14 @@ _READ_SIZE_BYTES = 1 << 18
 class Socket(socket.socket):
     """Of this thread's network. Raises OSError."""
 
-    def __init__(self) -> None:
-        super().__init__(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER)
+    def __init__(self, protocol: int = _NETFILTER) -> None:
+        super().__init__(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
 
     def ask(self, kind: int, flags: int, body: bytes, *, family: int = 0, number: int = 0) -> None:
-        body = _FAMILY.pack(family, 0, number) + body
+        self.request(kind, flags, _FAMILY.pack(family, 0, number) + body)
+
+    def request(self, kind: int, flags: int, body: bytes) -> None:
+        """Send a netlink message without netfilter's header."""
         self.send(_HEADER.pack(_HEADER.size + len(body), kind, flags | _REQUEST, 1, 0) + body)
 
     def messages(self) -> Iterator[tuple[int, bytes]]:

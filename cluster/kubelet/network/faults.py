@@ -20,6 +20,7 @@ from actors.injection import Fault, Injection, Undo
 from actors.seams import Randomness
 from actors.settings import read
 from cluster.kubelet.network import node_network
+from cluster.kubelet.network.http_faults import PodHttpFaults
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.packet_rules import PacketRule, PodLinksSettings
 from cluster.kubelet.network.pod_networks import gateways
@@ -46,9 +47,10 @@ class PodLinkFaults:
         self._rules: list[PacketRule] = []
         self._shaper: Shaper | None = None
         self._changing = asyncio.Lock()
+        self._http = PodHttpFaults(data_dir, randomness)
 
     def faults(self) -> dict[str, Fault]:
-        return {"pod-links": Fault(self._begin, self._check)}
+        return {"pod-links": Fault(self._begin, self._check), "pod-http": self._http.fault()}
 
     async def _check(self, injection: Injection) -> None:
         node, rule = await asyncio.to_thread(self._prepare, injection)

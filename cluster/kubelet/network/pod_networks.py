@@ -39,8 +39,7 @@ class PodNetworks:
 
     def path(self, uid: str) -> str:
         """What its processes enter; "" if the pod has no network of its own."""
-        path = os.path.join(self._folder, uid, _FILE)
-        return path if namespaces.is_held(path) else ""
+        return namespace_path(os.path.dirname(self._folder), uid)
 
     async def attach(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
         """Make the pod's network unless it is there. Raises OSError."""
@@ -72,6 +71,12 @@ class PodNetworks:
         path = os.path.join(self._folder, uid, _FILE)
         if os.path.exists(path):
             await asyncio.to_thread(namespaces.release, path)
+
+
+def namespace_path(data_dir: str, uid: str) -> str:
+    """Return the path of a pod's network namespace, or "" if the pod has none."""
+    path = os.path.join(data_dir, "pods", uid, _FILE)
+    return path if namespaces.is_held(path) else ""
 
 
 def release_all(data_dir: str) -> None:
