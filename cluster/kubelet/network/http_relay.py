@@ -19,6 +19,7 @@ from cluster.kubelet.network.http_rules import FRAMING, REQUEST, RESPONSE, Head,
 PATCHED_BYTES_MAX = 1 << 20
 """A larger body is not patched."""
 _READ_BYTES = 1 << 16
+_POLL_S = 0.5
 _HTTP_1 = re.compile(rb"(?!PRI )[A-Z-]+( [!-~]*( (H[TP/1.0]*(\r?\n.*|\r)?)?)?)?", re.DOTALL)
 """Matches the start of an HTTP/1 request, however few of its bytes have arrived."""
 Rules = Mapping[HttpRule, asyncio.Event]
@@ -174,11 +175,19 @@ class Relay:
                 raise ConnectionAbortedError("aborted by a fault")
             if rule.settings.delay_s > 0:
                 rule.count("delayed")
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(finished.wait(), rule.settings.delay_s)
+                await self._hold(rule.settings.delay_s, finished)
             if not finished.is_set():
                 body = await _change(rule, head, body)
         return body
+
+    async def _hold(self, delay_s: float, finished: asyncio.Event) -> None:
+        """Wait out a delay. A client that gives up must not keep one of the proxy's connections."""
+        reader = self._client.reader
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(delay_s), alongside(finished.wait()) as waiting:
+                while not (await asyncio.wait(waiting, timeout=_POLL_S))[0]:
+                    if reader.at_eof() or reader.exception():
+                        raise ConnectionResetError("the client closed the connection")
 
 
 async def _until_response(*directions: Coroutine[Any, Any, None]) -> None:

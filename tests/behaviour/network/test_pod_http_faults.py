@@ -14,10 +14,11 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPConnection, HTTPResponse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import cycle
 from typing import Any
 
 import pytest
-from lab import NODES, Lab, Services, endpoints, ipv6, node_of, service
+from lab import NODES, Lab, Services, bound, endpoints, ipv6, node_of, service
 from patience import eventually, seconds
 
 from actors.errors import ActorError
@@ -199,6 +200,44 @@ def test_other_protocols_pass_unchanged_and_give_no_evidence(http: Http) -> None
     with http.fault(abort=True, port=8080) as observed:
         assert http.lab.ask(CLIENT, WEB, 8080, patience_s=20)[0] == WEB
     assert not observed
+
+
+UPGRADE = b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n0\r\nSum: 1\r\n\r\n"
+
+
+@pytest.mark.parametrize(
+    "messages",
+    [
+        [b"\x16\x03\x01 TLS", b"reply"],
+        [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"reply"],
+        [b"GET / HTTP/1.1\r\nHost: a\r\n" + UPGRADE, b"HTTP/1.1 101 OK\r\n" + UPGRADE, b"a", b"b"],
+        [b"PUT / HTTP/1.1\r\nHost: a\r\n" + CHUNKED, b"HTTP/1.1 200 OK\r\n" + CHUNKED] * 2,
+    ],
+    ids=["tls", "http2", "websocket", "chunked"],
+)
+def test_unselected_conversations_pass_byte_for_byte(http: Http, messages: list[bytes]) -> None:
+    with (
+        http.lab.at(WEB, partial(bound, socket.SOCK_STREAM, WEB, 9000)) as listener,
+        http.fault(abort=True, port=9000, path="/x"),
+        http.lab.at(CLIENT, partial(socket.create_connection, (WEB, 9000), seconds())) as client,
+        listener.accept()[0] as server,
+    ):
+        server.settimeout(seconds())
+        for message, (sender, receiver) in zip(
+            messages, cycle([(client, server), (server, client)])
+        ):
+            sender.sendall(message)
+            with receiver.makefile("rb") as stream:
+                assert stream.read(len(message)) == message
+
+
+def test_a_client_that_gives_up_during_a_delay_frees_its_connection(http: Http) -> None:
+    with http.fault(delay_s=600), contextlib.closing(http.connect()) as connection:
+        connection.request("GET", "/")
+        connection.sock.shutdown(socket.SHUT_WR)
+        with pytest.raises(ConnectionError):
+            connection.getresponse()
 
 
 def test_the_node_filters_the_pods_own_packets_as_before(http: Http) -> None:
