@@ -81,6 +81,8 @@ class _Charge:
     """Runs it, life after life."""
 
 
+NO_RESPONSE = "does not answer"
+"""The published detail of an actor whose health probe has timed out."""
 _LATE_S = 0.5
 """How long an answer may take before it is measured whether the actor gets a processor."""
 _LOOK_S = 5.0
@@ -283,7 +285,7 @@ class Supervisor:
                     charge.health = await handle.health()
                 answered = True
             except (ActorError, TimeoutError) as error:
-                charge.health = Health(False, str(error) or "does not answer")
+                charge.health = Health(False, str(error) or NO_RESPONSE)
                 answered = False
             late.cancel()
             self._publisher.changed()

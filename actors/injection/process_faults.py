@@ -161,7 +161,7 @@ def _descriptors(injection: Injection) -> Undo:
 
 def _raylet(injection: Injection) -> Undo:
     """Kill the component's raylet, and with it all components on the host."""
-    ray_daemons.kill_raylet(injection.for_s)
+    ray_daemons.kill_raylet(injection.for_s, injection.settings.get("end_file", ""))
     return _nothing
 
 
@@ -171,7 +171,7 @@ def _check_ray_head(_injection: Injection) -> None:
 
 def _ray_head(injection: Injection) -> Undo:
     head = ray_daemons.local_head()
-    ray_daemons.kill(head, injection.for_s)
+    ray_daemons.kill(head, injection.for_s, injection.settings.get("end_file", ""))
 
     def measure() -> None:
         injection.observed["Ray heads exited"] = int(not head.is_running())

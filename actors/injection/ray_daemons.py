@@ -87,9 +87,9 @@ def _daemons() -> Iterator[Daemon]:
             yield Daemon.of(int(name))
 
 
-def kill_raylet(for_s: float) -> None:
+def kill_raylet(for_s: float, end_file: str) -> None:
     """That of this process: nothing runs on its machine until it is back."""
-    kill(_own_raylet(), for_s)
+    kill(_own_raylet(), for_s, end_file)
 
 
 def local_head() -> Daemon:
@@ -113,20 +113,25 @@ def _own_raylet() -> Daemon:
     return Daemon.of(int(os.environ["RAY_RAYLET_PID"]))
 
 
-def kill(daemon: Daemon, for_s: float) -> None:
-    """By a process that is nobody's child: Ray ends those of its workers."""
-    program = [sys.executable, "-m", __name__, str(daemon.pid), str(for_s)]
+def kill(daemon: Daemon, for_s: float, end_file: str) -> None:
+    """Kill a daemon, and start it again after `for_s` or as soon as `end_file` exists.
+
+    A detached process does this, because Ray kills the children of its workers.
+    """
+    program = [sys.executable, "-m", __name__, str(daemon.pid), str(for_s), end_file]
     shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *program]
     subprocess.run(shell, check=True, process_group=0)
 
 
-def main(pid: int, for_s: float) -> None:
+def main(pid: int, for_s: float, end_file: str) -> None:
     time.sleep(REPLY_S)
     found = Daemon.of(pid)
     os.kill(pid, signal.SIGKILL)
-    time.sleep(for_s)
+    end_s = time.monotonic() + for_s
+    while time.monotonic() < end_s and not os.path.exists(end_file):
+        time.sleep(0.1)
     found.start_again()
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), float(sys.argv[2]))
+    main(int(sys.argv[1]), float(sys.argv[2]), sys.argv[3])

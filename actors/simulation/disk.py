@@ -98,6 +98,8 @@ class MemoryDisk:
         self._changes: list[tuple[str, _Inode | None]] = []
         self.full = False
         self.failing_syncs = 0
+        self.failures = 0
+        """The number of operations that these faults have failed."""
         self.syncs = 0
 
     # ---- the seam
@@ -137,11 +139,13 @@ class MemoryDisk:
 
     def check_space(self) -> None:
         if self.full:
+            self.failures += 1
             raise OSError(errno.ENOSPC, "no space left on device")
 
     def sync(self, inode: _Inode) -> None:
         if self.failing_syncs:
             self.failing_syncs -= 1
+            self.failures += 1
             self._lose(inode)
             raise OSError(errno.EIO, "sync failed")
         for write in inode.pending:

@@ -20,7 +20,7 @@ class Machine:
     def __init__(self, name: str, fabric: Fabric, seed: str) -> None:
         self.name, self.fabric = name, fabric
         self.clock = MachineClock(fabric.loop)
-        self._seed, self._starts = f"{seed}/{name}", 0
+        self._seed, self.starts = f"{seed}/{name}", 0
         self.disk = MemoryDisk(seeded_randomness(f"{self._seed}/disk"))
         self.process: Process | None = None
         self.operations_left: int | None = None
@@ -29,10 +29,10 @@ class Machine:
     def boot(self) -> Seams:
         process = self.process = self.fabric.running[self.name] = Process(self.name)
         self.fabric.processes.append(process)
-        self._starts += 1
+        self.starts += 1
         clock = SimulatedClock(self.fabric.loop, self.clock, process, self.fabric.trace)
         network = SimulatedNetwork(self.fabric, process, clock)
-        randomness = seeded_randomness(f"{self._seed}/{self._starts}")
+        randomness = seeded_randomness(f"{self._seed}/{self.starts}")
         return Seams(clock, randomness, network, _ProcessDisk(self, process))
 
     def kill(self, *, power_loss: bool) -> None:

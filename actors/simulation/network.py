@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections import deque
+from collections import Counter, deque
 from typing import Any
 
 from actors.seams.network import ProtocolFactory
@@ -36,6 +36,8 @@ class Fabric:
         self.loss = 0.0
         self.lossy: dict[tuple[str, str], float] = {}
         """Losses of directed pairs of machines that differ from `loss`."""
+        self.sent: Counter[tuple[str, str]] = Counter()
+        """The number of segments that were sent on each directed link."""
         self.running: dict[str, Process] = {}
         self.processes: list[Process] = []
         self.listeners: dict[tuple[str, int], _Listener] = {}
@@ -44,6 +46,7 @@ class Fabric:
         """Those with bytes on their way, whatever has become of their ends."""
 
     def transit_s(self, source: str, target: str) -> float:
+        self.sent[source, target] += 1
         delay_s = self.randomness.uniform(*self.slow.get((source, target), self.delay_s))
         loss = self.lossy.get((source, target), self.loss)
         while loss and self.randomness.random() < loss:

@@ -1,119 +1,199 @@
-"""A user's own checks: an HTTP answer, a Prometheus query, a command or a Python function, again
-and again while the experiment runs."""
+"""Probes a check before, during and after the faults, and records its outages."""
 
 from __future__ import annotations
 
 import asyncio
-import json
-import sys
+import contextlib
+import math
+import re
 import time
-import urllib.error
-import urllib.parse
-import urllib.request
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from http.client import HTTPException
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
 from typing import Any
+from urllib.parse import urlsplit
 
 from cluster.chaos.experiment import Check
+from cluster.chaos.probes import probe
+from cluster.client import Client
 
-SHOWN = 300
-READ_BYTES = 1 << 20
-PYTHON = (sys.executable, "-P", "-m", "cluster.chaos.python_check")
+QUICK_S = 0.25
+"""The probe interval while the run waits for a check to hold."""
+SUCCESSES = 3
+"""A check holds after this many successful probes in a row."""
+AFTER_FAILURE_S = 30.0
+"""How long the run waits for the recovery of a check that has already failed the experiment."""
+OUTAGES_MAX = 1000
+_SERVICE = re.compile(r"([a-z0-9-]+)\.([a-z0-9-]+)\.svc(\.cluster\.local\.?)?")
 
 
 @dataclass
-class Asked:
-    """One check and its answers."""
+class Outage:
+    """Lasts from the start of a failed probe to the end of the next successful probe."""
 
-    check: Check
-    failures: int = 0
-    answers: int = 0
-    longest_outage_s: float = 0.0
-    last_problem: str = ""
-    unanswered: bool = False
-    """Whoever waited for a good answer gave up."""
-    _failing_since_s: float | None = field(default=None, repr=False)
+    start_s: float
+    end_s: float
+    problem: str
+    failures: int = 1
 
-    async def run(self) -> None:
-        """Until cancelled."""
-        while True:
-            begun_s = time.monotonic()
-            self.note(await self.ask(), begun_s, time.monotonic())
-            await asyncio.sleep(max(0.0, self.check.every_s - (time.monotonic() - begun_s)))
 
-    def note(self, problem: str, begun_s: float, ended_s: float) -> None:
-        self.answers += 1
+class CheckHistory:
+    """The results of one check. Times are seconds from the start of the run. Pure."""
+
+    def __init__(self, check: Check) -> None:
+        self.check = check
+        self.probes = self.failures = 0
+        self.last_problem = ""
+        self.held_before = self.held_at_end = False
+        self.outages: list[Outage] = []
+        self.ongoing: Outage | None = None
+        self.longest_outage_s = 0.0
+        self.exceeded = False
+        """Whether an outage was longer than allowed."""
+        self._slowest_ms: dict[int, float] = {}
+
+    def record(self, problem: str, begun_s: float, ended_s: float) -> None:
+        self.probes += 1
         if not problem:
-            self._failing_since_s = None
+            second, took_ms = int(begun_s), round(1000 * (ended_s - begun_s), 1)
+            self._slowest_ms[second] = max(self._slowest_ms.get(second, 0.0), took_ms)
+            self.close(ended_s)
             return
-        self.failures += 1
-        self.last_problem = problem
-        since_s = self._failing_since_s = self._failing_since_s or begun_s
-        self.longest_outage_s = max(self.longest_outage_s, ended_s - since_s)
+        self.failures, self.last_problem = self.failures + 1, problem
+        if self.ongoing is not None:
+            self.ongoing.failures += 1
+        else:
+            self.ongoing = Outage(begun_s, ended_s, problem)
+            if len(self.outages) < OUTAGES_MAX:
+                self.outages.append(self.ongoing)
+        self._extend(ended_s)
 
-    @property
-    def broken(self) -> bool:
-        return self.unanswered or self.longest_outage_s > self.check.longest_outage_s
+    def close(self, at_s: float) -> None:
+        """End the ongoing outage, if there is one."""
+        self._extend(at_s)
+        self.ongoing = None
 
-    async def ask(self) -> str:
-        """What is wrong; empty: nothing."""
-        if self.check.http is not None:
-            return await asyncio.to_thread(_request, self.check.http, self.check.timeout_s)
-        if self.check.prometheus is not None:
-            return await asyncio.to_thread(_query, self.check.prometheus, self.check.timeout_s)
-        command = [*PYTHON, self.check.python] if self.check.python else [*self.check.command]
-        return await _command(command, self.check.timeout_s)
+    def _extend(self, until_s: float) -> None:
+        if (outage := self.ongoing) is not None:
+            outage.end_s = until_s
+            length_s = until_s - outage.start_s
+            self.longest_outage_s = max(self.longest_outage_s, length_s)
+            limit_s = self.check.longest_outage_s
+            too_long = length_s > limit_s or not limit_s
+            self.exceeded |= too_long and outage.failures >= self.check.failure_threshold
 
-
-def _request(http: Mapping[str, Any], timeout_s: float) -> str:
-    try:
-        with urllib.request.urlopen(http["url"], timeout=timeout_s) as answer:
-            status, body = answer.status, answer.read(READ_BYTES).decode(errors="replace")
-    except urllib.error.HTTPError as error:
-        status, body = error.code, ""
-    except (OSError, HTTPException) as error:
-        return _said(error)
-    if status != http["status"]:
-        return f"answered {status}"
-    wanted = http.get("contains")
-    return "" if wanted is None or wanted in body else f"the answer does not contain {wanted!r}"
-
-
-def _query(prometheus: Mapping[str, Any], timeout_s: float) -> str:
-    words = urllib.parse.urlencode({"query": prometheus["query"]})
-    url = f"{prometheus['url'].rstrip('/')}/api/v1/query?{words}"
-    try:
-        with urllib.request.urlopen(url, timeout=timeout_s) as answer:
-            found = json.loads(answer.read(READ_BYTES))
-        has_result = bool(found["data"]["result"])
-    except urllib.error.HTTPError as error:
-        return f"answered {error.code}: {error.read(SHOWN).decode(errors='replace')}"
-    except (OSError, HTTPException) as error:
-        return _said(error)
-    except (ValueError, KeyError, TypeError):
-        return f"{url} is not answered as by Prometheus"
-    return "" if has_result else "the query has no result"
+    def summary(self) -> dict[str, Any]:
+        limit_s = self.check.longest_outage_s
+        return {
+            "name": self.check.name,
+            "answers": self.probes,
+            "failures": self.failures,
+            "longestOutageSeconds": round(self.longest_outage_s, 2),
+            "limitSeconds": None if math.isinf(limit_s) else limit_s,
+            "lastProblem": self.last_problem,
+            "heldBefore": self.held_before,
+            "heldAtEnd": self.held_at_end,
+            "exceeded": self.exceeded,
+            "broken": self.held_before and (self.exceeded or not self.held_at_end),
+            "afterSeconds": self.check.after_s,
+            "forSeconds": self.check.for_s,
+            "outages": [
+                {"atSeconds": round(o.start_s, 2), "forSeconds": round(o.end_s - o.start_s, 2),
+                 "problem": o.problem}
+                for o in self.outages
+            ],
+            "slowestMilliseconds": [[*entry] for entry in self._slowest_ms.items()],
+        }  # fmt: skip
 
 
-def _said(error: Exception) -> str:
-    return str(error) if isinstance(error, OSError) else f"no HTTP answer: {error!r}"[:SHOWN]
+class CheckMonitor:
+    """Call `verify`, then run `watch` as a task, then call `finish`."""
+
+    def __init__(self, check: Check, successes: int = SUCCESSES) -> None:
+        self.history, self._check, self._successes = CheckHistory(check), check, successes
+        self._finishing, self._holds = asyncio.Event(), asyncio.Event()
+
+    async def verify(self, within_s: float) -> bool:
+        """Return whether the check holds before the first fault. Probes are retried for a time."""
+        deadline_s, streak = time.monotonic() + within_s, 0
+        while streak < self._successes:
+            problem = await probe(self._check)
+            streak = 0 if problem else streak + 1
+            if problem:
+                self.history.last_problem = problem
+                if time.monotonic() > deadline_s:
+                    return False
+                await asyncio.sleep(QUICK_S)
+        self.history.held_before, self.history.last_problem = True, ""
+        return True
+
+    async def watch(self, now: Callable[[], float], tell: Callable[[str], None]) -> None:
+        """Probe during the check's window, and after `finish` until the check holds."""
+        check, history, streak = self._check, self.history, 0
+        window_end_s = math.inf if check.for_s is None else check.after_s + check.for_s
+        await self._sleep(check.after_s - now())
+        while streak < self._successes:
+            begun_s, final = now(), self._finishing.is_set()
+            if begun_s >= window_end_s:
+                history.close(window_end_s)
+                if not final:
+                    await self._finishing.wait()
+                    continue
+            problem, was_failing = await probe(check), history.ongoing is not None
+            if check.after_s <= begun_s < window_end_s:
+                history.record(problem, begun_s, now())
+                if bool(problem) != was_failing:
+                    tell(f"check {check.name} " + (f"fails: {problem}" if problem else "holds"))
+            history.last_problem = problem or history.last_problem
+            streak = streak + 1 if final and not problem else 0
+            if not final:
+                await self._sleep(check.every_s - (now() - begun_s))
+            elif problem:
+                await asyncio.sleep(min(check.every_s, QUICK_S))
+        history.held_at_end = True
+        self._holds.set()
+
+    async def _sleep(self, seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._finishing.wait(), max(0.0, seconds))
+
+    async def finish(self, within_s: float) -> None:
+        """Wait until the check holds again, but at least long enough for the necessary probes."""
+        self._finishing.set()
+        started_s, least_s = time.monotonic(), (SUCCESSES + 1) * self._check.timeout_s
+        while not self._holds.is_set():
+            limit_s = min(within_s, AFTER_FAILURE_S) if self.history.exceeded else within_s
+            if self.history.ongoing is None:
+                limit_s = max(limit_s, least_s)
+            if time.monotonic() - started_s > limit_s:
+                return
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._holds.wait(), QUICK_S)
 
 
-async def _command(command: list[str], timeout_s: float) -> str:
-    pipe = asyncio.subprocess.PIPE
-    try:
-        process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe)
-    except OSError as error:
-        return f"{command[0]}: {error.strerror}"
-    try:
-        async with asyncio.timeout(timeout_s):
-            output, errors = await process.communicate()
-    except TimeoutError:
-        return f"no answer within {timeout_s:g} s"
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    said = (errors or output).decode(errors="replace").strip()[-SHOWN:]
-    return f"exit code {process.returncode}: {said}" if process.returncode else ""
+def not_holding(histories: Iterable[CheckHistory]) -> Iterator[str]:
+    """Yield a reason for each check that did not hold before the first fault."""
+    for history in histories:
+        if not history.held_before:
+            yield f"check {history.check.name} does not hold: {history.last_problem or 'no result'}"
+
+
+async def with_service_address(check: Check, client: Client) -> Check:
+    """Replace a host such as `web.shop.svc` by the Service's cluster IP.
+
+    The host that runs the checks does not use the cluster's DNS. Raises ApiError and ClientError.
+    """
+    given = check.http or check.prometheus or {"url": ""}
+    url = urlsplit(given["url"])
+    if url.scheme != "http" or not (named := _SERVICE.fullmatch(url.hostname or "")):
+        return check
+    service = await client.get("services", named[1], named[2])
+    address = service["spec"].get("clusterIP", "None")
+    if address == "None":
+        return check
+    host = f"[{address}]" if ":" in address else address
+    changed = {
+        **given,
+        "url": url._replace(netloc=url.netloc.replace(named[0], host)).geturl(),
+        "headers": {"Host": url.netloc, **given.get("headers", {})},
+    }
+    return replace(check, http=changed) if check.http else replace(check, prometheus=changed)

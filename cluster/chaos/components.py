@@ -1,110 +1,133 @@
-"""The components of a cluster, as an experiment sees and breaks them."""
+"""Reads the state of a cluster's components and injects faults into them."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import json
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from functools import partial
 from typing import Any, Protocol
 
 from actors import control, discovery
 from actors.errors import ActorError
+from actors.injection import Evidence, Injection, process_faults
+from actors.injection.inject import EVIDENCE
 from cluster.chaos.targets import Picture
+from cluster.compose import store_access
+from cluster.compose.adding import EXPERIMENT_CONTROLLER
 from cluster.kubelet.runtimes import power
 
+NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER)
 RESTART_S = 60.0
+REQUEST_TIMEOUT_S, EVIDENCE_TIMEOUT_S = 30.0, 5.0
+_threads = ThreadPoolExecutor(64, "chaos-control")
+"""Requests to paused components block until they time out, so there are many threads."""
 
 
 class Components(Protocol):
-    """Every fault ends by itself after `for_s`. What cannot be done raises ActorError."""
+    """Every fault ends by itself after `for_s`. Methods raise ActorError."""
 
     def picture(self) -> Picture: ...
 
     async def kill(self, name: str, for_s: float, *, power_off: bool) -> None:
-        """It stays down; with `power_off` its pods end, too."""
+        """Kill a component and keep it down. With `power_off`, kill a node's pods too."""
         ...
 
     async def restart(self, name: str) -> None:
-        """Until it is ready again."""
+        """Restart a component in order, and wait until it is ready."""
         ...
 
-    async def inject(
-        self, name: str, fault: str, settings: Mapping[str, Any], for_s: float
-    ) -> None:
-        """A fault inside its process: see `actors.injection`."""
+    async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
+        """See `actors.injection.inject`."""
         ...
 
     async def break_links(
-        self, name: str, others: Sequence[str], settings: Mapping[str, Any], for_s: float,
-        *, one_way: bool,
-    ) -> None:  # fmt: skip
-        """`one_way`: only connections that it opens."""
-        ...
+        self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool
+    ) -> list[str]:
+        """Impair the links between a component and others; return the holders of the evidence.
 
-    async def heal(self) -> None:
-        """End every fault now. What cannot be reached mends itself when its time is up."""
+        With `one_way`, only connections that the component opens are affected.
+        """
         ...
 
 
 class RunningComponents:
-    """Those of the cluster whose folder is given."""
+    """The components of the cluster in a directory."""
 
     def __init__(self, folder: str) -> None:
         self._folder = folder
 
     def picture(self) -> Picture:
-        """Empty while the supervisor is away: then nobody knows."""
+        """Return the components' states, or nothing while the supervisor is down."""
         found = discovery.read(self._folder) if control.is_served(self._folder) else {}
-        return {name: entry for name, entry in found.items() if entry["kind"] != "supervisor"}
+        return {n: e for n, e in found.items() if e["kind"] not in NO_TARGETS}
 
     async def kill(self, name: str, for_s: float, *, power_off: bool) -> None:
         if power_off:
-            await asyncio.to_thread(power.cut, self._folder, name, for_s)
+            await _in_thread(partial(power.cut, self._folder, name, for_s))
         else:
             await self._ask({"verb": "kill", "name": name, "hold_s": for_s})
+
+    async def release(self, name: str) -> None:
+        """Start a component now if it is held down."""
+        if "held down" in self.picture().get(name, {}).get("detail", ""):
+            await self._ask({"verb": "release", "name": name})
+
+    async def resume(self, name: str) -> None:
+        """Continue a component if it is paused."""
+        if pid := self.picture().get(name, {}).get("pid"):
+            function = f"{process_faults.__name__}:{process_faults.resume.__name__}"
+            await self._ask(
+                {"verb": "call", "name": name, "function": function, "arguments": [pid]}
+            )
 
     async def restart(self, name: str) -> None:
         before = self.picture().get(name, {}).get("pid")
         await self._ask({"verb": "restart", "name": name})
-        async with asyncio.timeout(RESTART_S):
-            while not discovery.has_restarted(self.picture().get(name, {}), before):  # noqa: ASYNC110
-                await asyncio.sleep(0.1)
+        try:
+            async with asyncio.timeout(RESTART_S):
+                while not discovery.has_restarted(self.picture().get(name, {}), before):  # noqa: ASYNC110
+                    await asyncio.sleep(0.1)
+        except TimeoutError:
+            raise ActorError(f"{name} was not ready {RESTART_S:g} s after its restart") from None
 
-    async def inject(
-        self, name: str, fault: str, settings: Mapping[str, Any], for_s: float
-    ) -> None:
-        request = {"verb": "inject", "name": name, "fault": fault, "settings": dict(settings)}
-        await self._ask({**request, "for_s": for_s})
+    async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
+        request = {
+            "verb": "inject", "name": name, "fault": injection.fault, "id": injection.id,
+            "settings": dict(injection.settings), "for_s": injection.for_s,
+            "dry_run": injection.dry_run,
+        }  # fmt: skip
+        is_poll = injection.fault == EVIDENCE
+        evidence: dict[str, Evidence] | None = await self._ask(
+            request, EVIDENCE_TIMEOUT_S if is_poll else REQUEST_TIMEOUT_S
+        )
+        return evidence or {}
 
     async def break_links(
-        self, name: str, others: Sequence[str], settings: Mapping[str, Any], for_s: float,
-        *, one_way: bool,
-    ) -> None:  # fmt: skip
+        self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool
+    ) -> list[str]:
         addresses, picture = self.addresses(), self.picture()
-        to = sorted({address for other in others for address in addresses.get(other, ())})
-        await self.inject(name, "links", {**settings, "to": to}, for_s)
-        if not one_way:
-            back = {**settings, "to": addresses.get(name, [])}
-            running = [other for other in others if picture[other]["phase"] == "running"]
-            given = (self.inject(other, "links", back, for_s) for other in running)
-            await asyncio.gather(*given)
 
-    async def heal(self) -> None:
-        for name, entry in self.picture().items():
-            verb = "release" if "held down" in entry["detail"] else "inject"
-            request = {"verb": verb, "name": name, "fault": "heal", "settings": {}, "for_s": 0}
-            with contextlib.suppress(ActorError):
-                await self._ask(request)
+        async def impair(source: str, destinations: Sequence[str]) -> None:
+            to = sorted({address for each in destinations for address in addresses.get(each, ())})
+            await self.inject(source, replace(injection, settings={**injection.settings, "to": to}))
 
-    async def _ask(self, request: dict[str, Any]) -> None:
-        await asyncio.to_thread(control.call, self._folder, request)
+        running = [] if one_way else [n for n in others if picture.get(n, {}).get("pid")]
+        await impair(name, others)
+        await asyncio.gather(*(impair(other, [name]) for other in running))
+        return [name, *running]
+
+    async def _ask(self, request: dict[str, Any], timeout_s: float = REQUEST_TIMEOUT_S) -> Any:
+        return await _in_thread(partial(control.call, self._folder, request, timeout_s=timeout_s))
 
     def addresses(self) -> dict[str, list[str]]:
-        """At which each component listens for the others."""
+        """Return the addresses at which each component listens for the others."""
         found = {name: list(entry["addresses"]) for name, entry in self.picture().items()}
-        members = json.loads(Path(self._folder, "store-members").read_text(encoding="utf-8"))
-        for name, places in members.items():
+        for name, places in store_access.places(self._folder).items():
             found[name] = sorted({*found.get(name, []), *places})
         return found
+
+
+async def _in_thread(work: Callable[[], Any]) -> Any:
+    return await asyncio.get_running_loop().run_in_executor(_threads, work)

@@ -1,4 +1,4 @@
-# What an Experiment may say. `raykube chaos run` checks files by this schema.
+# The schema of an Experiment, for the API server and for files given to `raykube chaos run`.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -23,52 +23,67 @@ spec:
         required: [spec]
         properties:
           status:
-            description: "`raykube chaos serve` writes it: Running, then the verdict, and why."
+            description: "Written by the experiment controller: Running, then the verdict with its reasons."
             type: object
             properties:
               phase: {type: string}
               reasons: {type: array, items: {type: string}}
+              observedGeneration: {type: integer, description: The generation of the spec that this status describes.}
+              run: {type: string, description: The name of the run in `raykube chaos report`.}
               seed: {type: integer}
               figures: {type: object, x-kubernetes-preserve-unknown-fields: true}
           spec:
             type: object
             required: [faults]
+            x-kubernetes-validations:
+            - rule: self.duration > duration('0s')
+              message: duration must be positive
+            - rule: self.faults.all(f, f.after <= self.duration)
+              message: a fault would start after the end of the experiment. Lower its `after` (5s by default) or raise the duration
+            - rule: "!has(self.checks) || self.checks.all(c, c.after <= self.duration)"
+              message: a check would start after the end of the experiment. Lower its `after` or raise the duration
+            - rule: "self.load.clients > 0 || !(has(self.stopAfterOutage) || has(self.load.writesPerSecond) || has(self.objectives.longestOutage) || has(self.objectives.longestWriteOutage) || has(self.objectives.p99Latency))"
+              message: stopAfterOutage, writesPerSecond and the objectives for requests need load.clients above 0
             properties:
               description: {type: string}
               duration:
-                description: How long faults are made. Recovery is awaited afterwards.
+                description: The period in which faults start. The run then waits for recovery.
                 type: string
                 format: duration
                 default: 1m
+              untilStopped:
+                description: Stopping the run is its normal end, and does not make it Undecided. The duration is then an upper limit.
+                type: boolean
+                default: false
               seed:
                 description: Decides which of several targets are chosen. Random if unset.
                 type: integer
               load:
-                description: Requests for ConfigMaps of the namespace `chaos`, whose answers are checked.
+                description: The control-plane load. Its clients use ConfigMaps in a namespace that the run creates, and every response is checked.
                 type: object
                 default: {}
                 properties:
-                  clients: {type: integer, minimum: 1, maximum: 200, default: 6}
+                  clients: {type: integer, minimum: 0, maximum: 200, default: 6, description: 0 turns the requests and watchers off.}
                   requestsPerSecond: {type: number, minimum: 0.1, maximum: 100000, default: 60}
                   writesPerSecond:
-                    description: Instead of requestsPerSecond, as many requests as it takes to have so many writes acknowledged.
+                    description: The rate of acknowledged writes. It replaces requestsPerSecond.
                     type: number
                     minimum: 0.1
                     maximum: 100000
                   watchers: {type: integer, minimum: 0, maximum: 1000, default: 2}
                   pods:
-                    description: So many pods of a Deployment there. Every 2 s one that is ready is replaced, and all are asked through their Service, which they look up by name.
+                    description: The replicas of a Deployment in that namespace. One ready pod is replaced every 2 s, and the pods are checked through their Service.
                     type: integer
                     minimum: 0
                     maximum: 1000
                     default: 0
               objectives:
-                description: What the experiment fails on, beside wrong answers and lost writes.
+                description: Limits for the control plane. Wrong responses and lost writes always fail the experiment.
                 type: object
                 default: {}
                 properties:
                   longestOutage:
-                    description: The longest time without any answer to the load.
+                    description: The longest time without a response to the load.
                     type: string
                     format: duration
                   longestWriteOutage:
@@ -84,12 +99,12 @@ spec:
                     type: string
                     format: duration
                   recovery:
-                    description: How long after the last fault the cluster may take to be whole. Workloads have this long to settle once faults and load have ended.
+                    description: The time after the last fault in which components, workloads and checks must recover.
                     type: string
                     format: duration
                     default: 2m
               checks:
-                description: Questions of your own, asked again and again from this machine.
+                description: Probes of your application. Each must hold before the first fault and at the end.
                 type: array
                 maxItems: 50
                 items:
@@ -101,42 +116,54 @@ spec:
                       type: object
                       required: [url]
                       properties:
-                        url: {type: string, format: uri}
-                        status: {type: integer, default: 200}
+                        url: {type: string, format: uri, pattern: '^(?i:https?)://', description: The host may be a Service's NAME.NAMESPACE.svc.}
+                        method: {type: string, pattern: '^[A-Z]+$', default: GET}
+                        headers: &texts {type: object, additionalProperties: {type: string}}
+                        body: {type: string}
+                        status: {type: integer, default: 200, description: Redirects are followed unless a 3xx status is expected.}
+                        maxStatus: {type: integer, description: Accept every status from `status` to this one.}
                         contains: {type: string}
                     prometheus:
                       description: "Holds while a Prometheus server has a result for the query, as an alert fires: sum(up) >= 3"
                       type: object
                       required: [url, query]
                       properties:
-                        url: {type: string, format: uri, description: "That of its own pages: http://127.0.0.1:9090"}
+                        url: {type: string, format: uri, pattern: '^(?i:https?)://', description: "The server's base URL: http://127.0.0.1:9090"}
                         query: {type: string, minLength: 1}
                     command:
-                      description: Holds if it exits with 0.
+                      description: Holds if the command exits with 0. It runs in the directory of the experiment's file.
                       type: array
                       minItems: 1
                       items: {type: string}
                     python:
-                      description: "FILE:FUNCTION. Holds unless it raises, or returns a false value other than None."
+                      description: "FILE:FUNCTION, relative to the experiment's file. Holds unless the function raises, or returns a false value other than None."
                       type: string
                       pattern: '^.+:\w+$'
                     every: {type: string, format: duration, default: 1s}
                     timeout: {type: string, format: duration, default: 5s}
                     longestOutage:
-                      description: How long it may fail. Without it, every failure fails the experiment.
+                      description: The longest allowed time from a failed probe to the next successful one. By default no probe may fail.
                       type: string
                       format: duration
                       default: 0s
+                    failureThreshold: {type: integer, minimum: 1, default: 1, description: Outages with fewer failed probes are tolerated.}
+                    after: {type: string, format: duration, default: 0s, description: When probing starts.}
+                    for: {type: string, format: duration, description: How long probing lasts. By default until the end.}
+                    stopOnFailure: {type: boolean, default: false, description: End all faults as soon as the check fails the experiment.}
                   x-kubernetes-validations:
+                  - rule: "self.every > duration('0s') && self.timeout > duration('0s') && (!has(self.__for__) || self.__for__ > duration('0s'))"
+                    message: every, timeout and for must be positive
+                  - rule: "self.longestOutage >= duration('0s') && self.after >= duration('0s')"
+                    message: longestOutage and after must not be negative
                   - rule: "[has(self.http), has(self.prometheus), has(self.command), has(self.python)].filter(x, x).size() == 1"
                     message: give exactly one of http, prometheus, command and python
               stopAfterOutage:
-                description: End everything if the load has had no answer for this long.
+                description: End all faults if the load has had no response for this long.
                 type: string
                 format: duration
               faults:
+                description: An empty list makes the run a baseline.
                 type: array
-                minItems: 1
                 maxItems: 100
                 items:
                   type: object
@@ -144,7 +171,7 @@ spec:
                   properties:
                     action:
                       type: string
-                      enum: [Kill, Restart, Pause, Partition, Network, Disk, Clock, CPU, Memory, FileDescriptors, PIDs, PowerOff, Drain, KillRaylet, KillRayHead, DeletePod, EvictPod, API, DNS]
+                      enum: [Kill, Restart, Pause, Partition, Network, Disk, Clock, CPU, Memory, FileDescriptors, PIDs, PowerOff, Drain, KillRaylet, KillRayHead, DeletePod, EvictPod, API, DNS, KillContainer, FailPod, IO, HTTP, SwitchOffHost, UnplugHost]
                     target:
                       type: object
                       properties:
@@ -156,39 +183,74 @@ spec:
                           description: One component, such as store-0.
                           type: string
                         zone:
-                          description: "Pods or components of this zone, all components if `kind` is not given. It is the label topology.kubernetes.io/zone of nodes; other components are where all nodes of their machine are."
+                          description: "Pods or components of this zone, all components if `kind` is not given. It is the label topology.kubernetes.io/zone of nodes; other components are in the zone that all nodes of their host share."
                           type: string
                         leader:
-                          description: Only the one that leads, or only the others.
+                          description: Only the leader, or only the others.
                           type: boolean
-                        pods:
-                          description: Running pods, for DeletePod, EvictPod, Partition and Network.
+                        pods: &pods
+                          description: The pods that match every given field, except terminating pods.
                           type: object
-                          properties: &pods
-                            namespace: {type: string, default: default}
-                            selector: {type: string, description: As `kubectl -l` takes it.}
+                          properties:
+                            namespace: {type: string, minLength: 1, default: default}
+                            namespaces: &names {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}}
+                            allNamespaces: {type: boolean}
+                            load: {type: boolean, description: The pods of spec.load.pods.}
+                            selector: {type: string, description: A label selector as in `kubectl -l`.}
+                            fieldSelector: {type: string}
+                            annotations: *texts
+                            names: {type: array, minItems: 1, maxItems: 1000, items: {type: string, minLength: 1}, description: NAME or NAMESPACE/NAME.}
+                            nodes: *names
+                            nodeSelector: {type: string, description: A label selector for the pods' nodes.}
+                            phases: {type: array, minItems: 1, default: [Running], items: {type: string, enum: [Pending, Running, Succeeded, Failed, Unknown]}}
+                            containers: *names
+                          x-kubernetes-validations:
+                          - rule: "[self.__namespace__ != 'default', has(self.namespaces), has(self.allNamespaces), has(self.load)].filter(x, x).size() <= 1"
+                            message: give only one of namespace, namespaces, allNamespaces and load
                         count: {type: integer, minimum: 1}
                         percent: {type: integer, minimum: 1, maximum: 100}
+                        rounding:
+                          description: "For percent. Up is the default. Random draws a percentage up to `percent` and rounds down, to at least one target."
+                          type: string
+                          enum: [Up, Down, Random]
                       x-kubernetes-validations:
+                      - rule: "!has(self.rounding) || has(self.percent)"
+                        message: rounding belongs to percent
+                      - rule: "!has(self.pods) || !(has(self.kind) || has(self.leader))"
+                        message: kind and leader select components, not pods
                       - rule: "[has(self.kind), has(self.name), has(self.pods)].filter(x, x).size() == 1 || (has(self.zone) && !has(self.name) && !has(self.pods))"
                         message: give exactly one of kind, name and pods, or a zone
                       - rule: "!has(self.count) || !has(self.percent)"
                         message: give either count or percent
-                    after: {type: string, format: duration, default: 5s, description: When it comes first.}
-                    every: {type: string, format: duration, description: Again and again until the duration is over.}
-                    for: {type: string, format: duration, default: 5s, description: How long it lasts. A killed component stays down for it.}
+                    name: {type: string, description: A label for reports.}
+                    after: {type: string, format: duration, default: 5s, description: When the fault first starts.}
+                    every: {type: string, format: duration, description: Repeat the fault until the duration is over.}
+                    for: {type: string, format: duration, default: 5s, description: How long the fault lasts. A killed component stays down for this long.}
+                    gracePeriodSeconds: {type: integer, minimum: 0, description: For DeletePod. 0 forces the deletion.}
                     to:
-                      description: "For Partition and Network: only links to all components, or all pods, that fit this."
+                      description: "For Partition and Network: only the links to all components, pods or external addresses that match."
                       type: object
                       minProperties: 1
                       properties:
                         kind:
                           type: string
                           enum: [store, api-server, scheduler, controller-manager, node, fleet]
-                        name: {type: string}
-                        zone: {type: string}
+                        name: {type: string, minLength: 1}
+                        zone: {type: string, minLength: 1}
                         leader: {type: boolean}
-                        pods: {type: object, properties: *pods}
+                        pods: *pods
+                        external: {type: array, minItems: 1, maxItems: 100, items: {type: string, minLength: 1}, description: "Addresses, CIDRs or host names."}
+                        count: {type: integer, minimum: 1}
+                        percent: {type: integer, minimum: 1, maximum: 100}
+                        rounding: {type: string, enum: [Up, Down, Random]}
+                      x-kubernetes-validations:
+                      - rule: "!(has(self.pods) || has(self.external)) || !(has(self.kind) || has(self.name) || has(self.leader))"
+                        message: kind, name and leader select components, and cannot be combined with pods or external
+                      - rule: "!has(self.count) || !has(self.percent)"
+                        message: give either count or percent
+                    direction: {type: string, enum: [Both, Out, In], description: "For links of pods: the packets that the target sends (Out) or receives (In)."}
+                    ports: {type: array, minItems: 1, maxItems: 100, items: {type: integer, minimum: 1, maximum: 65535}, description: "For links of pods: source or destination ports."}
+                    protocol: {type: string, enum: [TCP, UDP, ICMP], description: For links of pods.}
                     shape:
                       description: "For Partition: cuts among all that fit the target. Bridge: two halves, and one that reaches both. Ring: each reaches a different majority."
                       type: string
@@ -204,7 +266,24 @@ spec:
                         jitter: {type: string, format: duration, default: 0s}
                         lossPercent: {type: number, minimum: 0, maximum: 100, default: 0}
                         reorderPercent: {type: number, minimum: 0, maximum: 100, description: "For pods: these packets skip the delay, and overtake others."}
+                        reorderGap: {type: integer, minimum: 1, description: "For pods: the gap of `tc netem reorder`."}
+                        duplicatePercent: {type: number, minimum: 0, maximum: 100, description: For pods.}
+                        corruptPercent: {type: number, minimum: 0, maximum: 100, description: For pods.}
+                        correlationPercent:
+                          description: "For pods: how much each random decision depends on the previous one."
+                          type: object
+                          properties:
+                            delay: &share {type: number, minimum: 0, maximum: 100}
+                            loss: *share
+                            duplicate: *share
+                            corrupt: *share
+                            reorder: *share
                         bandwidth: {type: string, description: "Bytes per second, as a quantity: 100Ki"}
+                      x-kubernetes-validations:
+                      - rule: "self.delay > duration('0s') || self.jitter > duration('0s') || self.lossPercent > 0.0 || has(self.bandwidth) || (has(self.duplicatePercent) && self.duplicatePercent > 0.0) || (has(self.corruptPercent) && self.corruptPercent > 0.0)"
+                        message: give an effect, such as delay, lossPercent or bandwidth
+                      - rule: "self.delay >= duration('0s') && self.jitter >= duration('0s')"
+                        message: delay and jitter must not be negative
                     disk:
                       type: object
                       properties:
@@ -213,13 +292,20 @@ spec:
                         failing: {type: boolean, default: false}
                         torn: {type: boolean, default: false, description: "The next write is only half done when the component ends, as in a power cut."}
                         flippedBits: {type: boolean, default: false, description: "What is written has wrong bits. The component ends at the end of the fault, and finds them."}
+                      x-kubernetes-validations:
+                      - rule: "self.delay > duration('0s') || self.full || self.failing || self.torn || self.flippedBits"
+                        message: give an effect, such as delay, full or failing
                     clock:
                       type: object
                       properties:
-                        ahead: {type: string, format: duration, default: 0s, description: By how much it jumps; may be negative.}
-                        driftPercent: {type: number, minimum: -50, maximum: 50, default: 0, description: By how much it runs too fast.}
+                        ahead: {type: string, format: duration, default: 0s, description: The offset. It may be negative.}
+                        driftPercent: {type: number, minimum: -50, maximum: 50, default: 0, description: "For components: how much too fast the clock runs."}
+                        clockIds: {type: array, minItems: 1, items: {type: string, pattern: '^CLOCK_[A-Z_]+$'}, description: "For pods. The default is CLOCK_REALTIME."}
+                      x-kubernetes-validations:
+                      - rule: "self.ahead != duration('0s') || self.driftPercent != 0.0"
+                        message: give ahead or driftPercent
                     api:
-                      description: What chosen clients of API servers meet.
+                      description: Faults for chosen clients of the API servers.
                       type: object
                       required: [effect]
                       properties:
@@ -227,7 +313,7 @@ spec:
                           type: string
                           enum: [Error, Delay, LostAnswer, CutWatches, HoldWatches, SkipEvents, OldState]
                         requests:
-                          description: "Which ones: all that is given must fit. Texts are patterns, such as system:*."
+                          description: "Every given field must match. Strings are patterns, such as system:*."
                           type: object
                           default: {}
                           properties:
@@ -244,12 +330,17 @@ spec:
                         code: {type: integer, enum: [401, 409, 429, 500, 503], default: 500, description: For Error.}
                         retryAfterSeconds: {type: integer, minimum: 0, default: 0, description: For Error.}
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
+                      x-kubernetes-validations: &effective
+                      - rule: "self.percent > 0.0"
+                        message: percent must be above 0
+                      - rule: "self.effect != 'Delay' || self.delay > duration('0s')"
+                        message: the effect Delay needs a delay
                     dns:
-                      description: What pods meet that ask the cluster's DNS.
+                      description: Faults of the cluster's DNS.
                       type: object
                       required: [effect]
                       properties:
-                        effect: {type: string, enum: [SERVFAIL, NXDOMAIN, NoAnswer, Delay]}
+                        effect: {type: string, enum: [SERVFAIL, NXDOMAIN, NoAnswer, Delay, Random]}
                         names:
                           description: "Patterns of names, such as *.svc.cluster.local."
                           type: array
@@ -258,11 +349,76 @@ spec:
                           items: {type: string, minLength: 1}
                         percent: {type: number, minimum: 0, maximum: 100, default: 100, description: Of the queries.}
                         delay: {type: string, format: duration, default: 0s, description: For Delay.}
-                    processes: {type: integer, minimum: 1, maximum: 1000, default: 2, description: For CPU.}
-                    memory: {type: string, default: 256Mi, description: For Memory.}
+                      x-kubernetes-validations: *effective
+                    io:
+                      description: Faults of file operations on a volume of a pod.
+                      type: object
+                      required: [volumePath]
+                      properties:
+                        volumePath: {type: string, pattern: '^/', description: The volume's mount path in the container.}
+                        path: {type: string, default: "", description: A pattern for paths in the container.}
+                        methods: {type: array, default: [], items: {type: string}, description: "Operations such as read, write and fsync. The default is all."}
+                        percent: &positive {type: number, minimum: 0, exclusiveMinimum: true, maximum: 100, default: 100}
+                        delay: {type: string, format: duration, default: 0s}
+                        errno: {type: integer, minimum: 0, maximum: 133, default: 0}
+                        attributes: {type: object, minProperties: 1, x-kubernetes-preserve-unknown-fields: true, description: "File attributes to report instead, such as perm or size."}
+                        mistake:
+                          description: Wrong bytes in the data that is read or written.
+                          type: object
+                          properties:
+                            filling: {type: string, enum: [zero, random], default: zero}
+                            maxOccurrences: {type: integer, minimum: 1, default: 1}
+                            maxLength: {type: integer, minimum: 1, default: 1}
+                      x-kubernetes-validations:
+                      - rule: "self.delay > duration('0s') || self.errno > 0 || has(self.attributes) || has(self.mistake)"
+                        message: give an effect, one of delay, errno, attributes and mistake
+                    http:
+                      description: Faults of plain HTTP traffic to and from a pod.
+                      type: object
+                      required: [port]
+                      properties:
+                        port: {type: integer, minimum: 1, maximum: 65535}
+                        phase: {type: string, enum: [Request, Response], default: Request}
+                        method: {type: string, default: ""}
+                        path: {type: string, default: "*"}
+                        code: {type: integer, minimum: 100, maximum: 599, description: Only responses with this status.}
+                        requestHeaders: *texts
+                        responseHeaders: *texts
+                        percent: *positive
+                        abort: {type: boolean, default: false}
+                        delay: {type: string, format: duration, default: 0s}
+                        replace:
+                          type: object
+                          minProperties: 1
+                          properties:
+                            path: {type: string}
+                            method: {type: string}
+                            code: {type: integer, minimum: 100, maximum: 599}
+                            body: {type: string}
+                            bodyBase64: {type: string, format: byte}
+                            queries: *texts
+                            headers: *texts
+                        patch:
+                          type: object
+                          minProperties: 1
+                          properties:
+                            body: {type: string, description: A JSON merge patch.}
+                            queries: &pairs {type: array, items: {type: array, minItems: 2, maxItems: 2, items: {type: string}}}
+                            headers: *pairs
+                      x-kubernetes-validations:
+                      - rule: "self.abort || self.delay > duration('0s') || has(self.replace) || has(self.patch)"
+                        message: give an effect, one of abort, delay, replace and patch
+                    processes: {type: integer, minimum: 1, maximum: 1000, description: "For CPU (default 2), and for Memory in pods (default 1)."}
+                    loadPercent: {type: integer, minimum: 1, maximum: 100, description: "For CPU in pods: the load of each process."}
+                    memory: {type: string, default: 256Mi, description: "For Memory: a quantity, or in pods a percentage of the limit."}
+                    oomScoreAdj: {type: integer, minimum: -1000, maximum: 1000, description: For Memory in pods.}
                   x-kubernetes-validations:
                   - rule: "(self.action == 'KillRayHead') != has(self.target)"
-                    message: all actions need a target, but for KillRayHead, which has none
+                    message: every action needs a target, except KillRayHead, which has none
+                  - rule: "self.after >= duration('0s') && self.__for__ >= duration('0s') && (!has(self.every) || self.every >= duration('0s'))"
+                    message: after, every and for must not be negative
+                  - rule: "self.__for__ > duration('0s') || self.action in ['Kill', 'Restart', 'PowerOff', 'KillRaylet', 'KillRayHead', 'DeletePod', 'EvictPod', 'KillContainer']"
+                    message: for must be positive for this action
                   - rule: "!has(self.to) || self.action in ['Partition', 'Network']"
                     message: to belongs to the actions Partition and Network
                   - rule: "!has(self.shape) || (self.action == 'Partition' && !has(self.to) && !self.oneWay)"
@@ -273,25 +429,45 @@ spec:
                     message: disk belongs to the action Disk
                   - rule: "(self.action == 'Clock') == has(self.clock)"
                     message: clock belongs to the action Clock
-                  - rule: "self.action in ['Partition', 'Network'] || (self.action in ['DeletePod', 'EvictPod']) == (has(self.target) && has(self.target.pods))"
-                    message: DeletePod and EvictPod need target.pods, which only Partition and Network take too
-                  - rule: "!has(self.to) || !has(self.target) || has(self.to.pods) == has(self.target.pods)"
+                  - rule: "(self.action == 'DNS') == has(self.dns)"
+                    message: dns belongs to the action DNS
+                  - rule: "(self.action == 'API') == has(self.api)"
+                    message: api belongs to the action API
+                  - rule: "(self.action == 'IO') == has(self.io)"
+                    message: io belongs to the action IO
+                  - rule: "(self.action == 'HTTP') == has(self.http)"
+                    message: http belongs to the action HTTP
+                  - rule: "!has(self.gracePeriodSeconds) || self.action == 'DeletePod'"
+                    message: gracePeriodSeconds belongs to the action DeletePod
+                  - rule: "!has(self.loadPercent) || (self.action == 'CPU' && has(self.target.pods))"
+                    message: loadPercent belongs to the action CPU with target.pods
+                  - rule: "!has(self.oomScoreAdj) || (self.action == 'Memory' && has(self.target.pods))"
+                    message: oomScoreAdj belongs to the action Memory with target.pods
+                  - rule: "!has(self.target) || has(self.target.pods) || !(self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP'])"
+                    message: this action needs target.pods
+                  - rule: "!has(self.target) || !has(self.target.pods) || self.action in ['DeletePod', 'EvictPod', 'KillContainer', 'FailPod', 'IO', 'HTTP', 'Partition', 'Network', 'Pause', 'CPU', 'Memory', 'Clock', 'DNS']"
+                    message: this action is for components. For pods there are DeletePod, KillContainer, FailPod and IO, among others
+                  - rule: "!has(self.target) || !has(self.target.pods) || !has(self.target.pods.containers) || self.action in ['KillContainer', 'FailPod', 'IO', 'Pause', 'CPU', 'Memory', 'Clock']"
+                    message: this action affects the whole pod, so it takes no containers
+                  - rule: "!has(self.to) || !has(self.target) || (has(self.to.pods) || has(self.to.external)) == has(self.target.pods)"
                     message: target and to are both pods, or both components
                   - rule: "!has(self.shape) || !has(self.target) || !has(self.target.pods)"
                     message: shape is for components, not for pods
+                  - rule: "!(has(self.direction) || has(self.ports) || has(self.protocol)) || (self.action in ['Partition', 'Network'] && has(self.target.pods))"
+                    message: direction, ports and protocol belong to Partition and Network with target.pods
+                  - rule: "!has(self.direction) || !self.oneWay"
+                    message: give either direction or oneWay
                   - rule: "!has(self.network) || !has(self.network.reorderPercent) || (has(self.target) && has(self.target.pods))"
                     message: reorderPercent is for pods. Between components TCP restores the order, which takes time, so use jitter
+                  - rule: "!has(self.network) || (has(self.target) && has(self.target.pods)) || !(has(self.network.duplicatePercent) || has(self.network.corruptPercent) || has(self.network.correlationPercent) || has(self.network.reorderGap))"
+                    message: duplicatePercent, corruptPercent, correlationPercent and reorderGap are for pods
                   - rule: "!has(self.network) || !has(self.network.reorderPercent) || self.network.delay > duration('0s')"
                     message: reorderPercent needs a delay, which these packets skip
-                  - rule: "self.action != 'Drain' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
-                    message: the action Drain needs nodes as its target
-                  - rule: "self.action != 'PIDs' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
-                    message: the action PIDs needs nodes as its target
-                  - rule: "(self.action == 'DNS') == has(self.dns)"
-                    message: dns belongs to the action DNS
-                  - rule: "self.action != 'DNS' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
-                    message: the action DNS needs nodes as its target
-                  - rule: "(self.action == 'API') == has(self.api)"
-                    message: api belongs to the action API
+                  - rule: "!has(self.clock) || !has(self.target) || (has(self.target.pods) ? self.clock.driftPercent == 0.0 : !has(self.clock.clockIds))"
+                    message: driftPercent is for components, and clockIds is for pods
+                  - rule: "!(self.action in ['Drain', 'PIDs']) || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name)"
+                    message: this action needs nodes as its target
+                  - rule: "self.action != 'DNS' || (has(self.target.kind) && self.target.kind == 'node') || has(self.target.name) || has(self.target.pods)"
+                    message: the action DNS needs nodes or pods as its target
                   - rule: "self.action != 'API' || (has(self.target.kind) && self.target.kind == 'api-server') || (has(self.target.name) && self.target.name.startsWith('api-server-'))"
                     message: the action API needs API servers as its target

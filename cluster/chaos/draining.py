@@ -1,9 +1,11 @@
-"""Drains a node as `kubectl drain` does, for a time."""
+"""Drains a node as `kubectl drain` does, for a limited time."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 
+from actors.injection import Evidence
 from cluster.client import Client
 from cluster.client.pods import evict
 from cluster.kubelet.node_object import CORDONED_UNTIL, UNCORDON
@@ -13,16 +15,34 @@ from cluster.machinery.status import ApiError
 
 MIRROR = "kubernetes.io/config.mirror"
 RETRY_S = 1.0
-"""While a PodDisruptionBudget keeps a pod."""
+"""The interval between evictions that a PodDisruptionBudget refuses."""
 
 
-async def drain(client: Client, node: str, for_s: float, now_s: float) -> None:
-    """The node's kubelet opens it again after `for_s`, also if nobody else is there to do it."""
-    until = meta.format_time(now_s + for_s)
-    marked = {"metadata": {"annotations": {CORDONED_UNTIL: until}}, "spec": {"unschedulable": True}}
-    await client.patch("nodes", node, marked)
-    found = await client.list("pods", field_selector=f"spec.nodeName={node}")
-    await asyncio.gather(*(_evict(client, pod, for_s) for pod in found["items"] if has_to_go(pod)))
+async def drain(client: Client, node: str, for_s: float, now_s: float) -> Evidence:
+    """Cordon the node, evict its pods, and return what the API server then reports.
+
+    The kubelet uncordons the node after `for_s`. A node that was already cordoned stays cordoned.
+    """
+    before = await client.get("nodes", node)
+    if not before["spec"].get("unschedulable") or _is_drained(before):
+        until = {CORDONED_UNTIL: meta.format_time(now_s + for_s)}
+        patch = {"metadata": {"annotations": until}, "spec": {"unschedulable": True}}
+        await client.patch("nodes", node, patch)
+    is_cordoned = (await client.get("nodes", node))["spec"].get("unschedulable", False)
+    pods = await _evictable(client, node)
+    await asyncio.gather(*(_evict(client, pod, for_s) for pod in pods.values()))
+    evicted = pods.keys() - (await _evictable(client, node)).keys()
+    return {"nodes cordoned": int(is_cordoned), "pods evicted": len(evicted)}
+
+
+async def _evictable(client: Client, node: str) -> dict[str, Object]:
+    found = (await client.list("pods", field_selector=f"spec.nodeName={node}"))["items"]
+    staying = (pod for pod in found if not pod["metadata"].get("deletionTimestamp"))
+    return {pod["metadata"]["uid"]: pod for pod in staying if has_to_go(pod)}
+
+
+def _is_drained(node: Object) -> bool:
+    return CORDONED_UNTIL in (node["metadata"].get("annotations") or {})
 
 
 def has_to_go(pod: Object) -> bool:
@@ -55,8 +75,8 @@ async def _evicted(client: Client, pod: Object) -> bool:
     return True
 
 
-async def undo(client: Client) -> None:
-    """Open all nodes that are drained for a time."""
-    for node in (await client.list("nodes"))["items"]:
-        if CORDONED_UNTIL in (node["metadata"].get("annotations") or {}):
-            await client.patch("nodes", meta.name(node), UNCORDON)
+async def undo(client: Client, nodes: Collection[str]) -> None:
+    """Uncordon those of the nodes that `drain` has cordoned."""
+    for name in nodes:
+        if (node := await client.find("nodes", name)) is not None and _is_drained(node):
+            await client.patch("nodes", name, UNCORDON)

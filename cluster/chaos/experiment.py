@@ -1,20 +1,40 @@
-"""An Experiment as it is written, checked by its definition; and what it says, typed. Pure."""
+"""Validates an Experiment against its schema and converts it to typed values. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from importlib import resources
 from typing import Any
 
-from cluster.machinery import meta, quantity
-from cluster.machinery.cel.clock import parse_duration
+from cluster.chaos import fault_settings
+from cluster.chaos.fault_settings import seconds
+from cluster.machinery import meta, selectors
 from cluster.machinery.customresources.documents import Documents
+from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 
 SEEDS = 1 << 31
 MOST_TIMES = 100_000
+INSTANT = frozenset({"DeletePod", "EvictPod", "KillContainer", "Restart"})
+"""Actions that ignore `for`."""
+
+
+@dataclass(frozen=True)
+class PodSelector:
+    namespaces: tuple[str, ...] = ("default",)
+    """Empty for all namespaces."""
+    of_load: bool = False
+    """The pods of `spec.load.pods`, whose namespace is chosen when the run starts."""
+    labels: str = ""
+    fields: str = ""
+    annotations: Mapping[str, str] = field(default_factory=dict)
+    names: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    node_labels: str = ""
+    phases: tuple[str, ...] = ("Running",)
+    containers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -25,18 +45,19 @@ class Target:
     name: str = ""
     zone: str = ""
     leader: bool | None = None
-    namespace: str = ""
-    selector: str = ""
+    pods: PodSelector | None = None
+    external: tuple[str, ...] = ()
     count: int | None = None
     percent: int | None = None
+    rounding: str = "Up"
 
     @property
     def of_pods(self) -> bool:
-        return bool(self.namespace)
+        return self.pods is not None
 
     @property
     def is_zone(self) -> bool:
-        """Everything in it."""
+        """Whether the target is every component of a zone."""
         return bool(self.zone) and not self.kind and not self.of_pods
 
 
@@ -46,15 +67,17 @@ class Fault:
     target: Target
     after_s: float
     every_s: float
-    """0: once."""
+    """0 for a fault that is not repeated."""
     for_s: float
     to: Target | None
-    """For links: only those to what fits this."""
+    """The other end of the links."""
     one_way: bool
     settings: Mapping[str, Any]
-    """Of the action, as `actors.injection` takes them."""
     shape: str = ""
-    """Of a partition among the targets: see `partitions`."""
+    """The shape of a partition among the targets: see `partitions`."""
+    name: str = ""
+    place: str = ""
+    """The fault's field path, for messages."""
 
     @property
     def of_links(self) -> bool:
@@ -63,7 +86,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class Check:
-    """One of `http`, `prometheus`, `command` and `python` is given."""
+    """Exactly one of `http`, `prometheus`, `command` and `python` is set."""
 
     name: str
     every_s: float
@@ -73,6 +96,16 @@ class Check:
     prometheus: Mapping[str, Any] | None = None
     command: Sequence[str] = ()
     python: str = ""
+    failure_threshold: int = 1
+    after_s: float = 0.0
+    for_s: float | None = None
+    stop_on_failure: bool = False
+    directory: str | None = None
+    """The directory of the experiment's file."""
+
+    @property
+    def runs_code(self) -> bool:
+        return bool(self.command or self.python)
 
 
 @dataclass(frozen=True)
@@ -82,7 +115,7 @@ class Load:
     watchers: int
     pods: int
     writes_per_s: float
-    """0: as many as there are among `requests_per_s`."""
+    """0 if `requests_per_s` sets the rate."""
 
 
 @dataclass(frozen=True)
@@ -100,40 +133,63 @@ class Experiment:
     p99_latency_s: float | None
     recovery_s: float
     stop_after_outage_s: float | None
+    until_stopped: bool = False
+
+    @property
+    def namespaces(self) -> set[str]:
+        """The namespaces that the faults name."""
+        ends = (end for fault in self.faults for end in (fault.target, fault.to) if end)
+        selectors = (end.pods for end in ends if end.pods and not end.pods.of_load)
+        return {name for selector in selectors for name in selector.namespaces}
 
 
-def read(given: Object) -> Experiment:
-    """Raises ValueError with everything that is wrong."""
+def read(given: Object, directory: str | None = None) -> Experiment:
+    """Validate an Experiment whose file is in `directory`. Raises ValueError with the problems."""
     found = _documents().read(given)
-    experiment = _experiment(meta.name(found), found["spec"])
-    for number, fault in enumerate(experiment.faults):
+    spec = found["spec"]
+    goals = spec["objectives"]
+    experiment = Experiment(
+        name=meta.name(found),
+        description=spec.get("description", ""),
+        duration_s=seconds(spec["duration"]),
+        seed=spec.get("seed"),
+        load=_load(spec["load"]),
+        faults=tuple(_fault(each, f"spec.faults[{n}]") for n, each in enumerate(spec["faults"])),
+        checks=tuple(_check(each, directory) for each in spec.get("checks") or ()),
+        longest_outage_s=_optional(goals.get("longestOutage")),
+        longest_write_outage_s=_optional(goals.get("longestWriteOutage")),
+        longest_pod_start_s=_optional(goals.get("longestPodStart")),
+        p99_latency_s=_optional(goals.get("p99Latency")),
+        recovery_s=seconds(goals["recovery"]),
+        stop_after_outage_s=_optional(spec.get("stopAfterOutage")),
+        until_stopped=spec["untilStopped"],
+    )
+    for fault in experiment.faults:
         if _times(fault, experiment.duration_s) > MOST_TIMES:
-            raise ValueError(f"spec.faults[{number}].every: it may come {MOST_TIMES} times at most")
+            raise ValueError(f"{fault.place}.every: a fault may start at most {MOST_TIMES} times")
     return experiment
+
+
+def not_simulated(experiment: Experiment) -> list[str]:
+    """Return the experiment's conditions that a simulation does not evaluate."""
+    given = {
+        "spec.checks": experiment.checks or None,
+        "spec.objectives.longestOutage": experiment.longest_outage_s,
+        "spec.objectives.longestWriteOutage": experiment.longest_write_outage_s,
+        "spec.objectives.longestPodStart": experiment.longest_pod_start_s,
+        "spec.objectives.p99Latency": experiment.p99_latency_s,
+    }
+    return [place for place, value in given.items() if value is not None]
+
+
+def definition() -> bytes:
+    """Return the CustomResourceDefinition of Experiments, as YAML."""
+    return resources.files(__package__).joinpath("definition.yaml").read_bytes()
 
 
 @cache
 def _documents() -> Documents:
-    return Documents(resources.files(__package__).joinpath("definition.yaml").read_bytes())
-
-
-def _experiment(name: str, spec: Object) -> Experiment:
-    goals = spec["objectives"]
-    return Experiment(
-        name=name,
-        description=spec.get("description", ""),
-        duration_s=_seconds(spec["duration"]),
-        seed=spec.get("seed"),
-        load=_load(spec["load"]),
-        faults=tuple(map(_fault, spec["faults"])),
-        checks=tuple(map(_check, spec.get("checks") or ())),
-        longest_outage_s=_perhaps(goals.get("longestOutage")),
-        longest_write_outage_s=_perhaps(goals.get("longestWriteOutage")),
-        longest_pod_start_s=_perhaps(goals.get("longestPodStart")),
-        p99_latency_s=_perhaps(goals.get("p99Latency")),
-        recovery_s=_seconds(goals["recovery"]),
-        stop_after_outage_s=_perhaps(spec.get("stopAfterOutage")),
-    )
+    return Documents(definition())
 
 
 def _load(found: Object) -> Load:
@@ -142,108 +198,84 @@ def _load(found: Object) -> Load:
     return Load(requests_per_s=found["requestsPerSecond"], writes_per_s=writes_per_s, **counts)
 
 
-def _fault(found: Object) -> Fault:
+def _fault(found: Object, place: str) -> Fault:
     target = found.get("target") or {}
     if "shape" in found and "count" not in target:
         target = {"percent": 100, **target}
-    return Fault(
-        action=found["action"],
-        target=_target(target),
-        after_s=_seconds(found["after"]),
-        every_s=_seconds(found.get("every", "0s")),
-        for_s=_seconds(found["for"]),
-        to=_target(found["to"]) if "to" in found else None,
-        one_way=found["oneWay"],
-        settings=_settings(found),
-        shape=found.get("shape", ""),
+    if (to := found.get("to")) is not None and "count" not in to:
+        to = {"percent": 100, **to}
+    try:
+        return Fault(
+            action=found["action"],
+            target=_target(target, "target"),
+            after_s=seconds(found["after"]),
+            every_s=seconds(found.get("every", "0s")),
+            for_s=0.0 if found["action"] in INSTANT else seconds(found["for"]),
+            to=None if to is None else _target(to, "to"),
+            one_way=found["oneWay"],
+            settings=fault_settings.settings(found, of_pods="pods" in target),
+            shape=found.get("shape", ""),
+            name=found.get("name", ""),
+            place=place,
+        )
+    except ValueError as error:
+        raise ValueError(f"{place}.{error}") from None
+
+
+def _target(found: Object, place: str) -> Target:
+    return Target(
+        pods=_pods(found["pods"], f"{place}.pods") if "pods" in found else None,
+        external=tuple(found.get("external", ())),
+        rounding=found.get("rounding", "Up"),
+        **{name: found.get(name, "") for name in ("kind", "name", "zone")},
+        leader=found.get("leader"),
+        count=found.get("count"),
+        percent=found.get("percent"),
     )
 
 
-def _target(found: Object) -> Target:
-    pods = found.get("pods")
-    chosen: Object = {name: found.get(name) for name in ("leader", "count", "percent")}
-    if pods is not None:
-        where = {"namespace": pods["namespace"], "zone": found.get("zone", "")}
-        return Target(selector=pods.get("selector", ""), **where, **chosen)
-    named = {name: found.get(name, "") for name in ("kind", "name", "zone")}
-    return Target(**named, **chosen)
+def _pods(found: Object, place: str) -> PodSelector:
+    for name in ("selector", "nodeSelector"):
+        try:
+            selectors.parse_labels(found.get(name, ""))
+        except BadRequest as error:
+            raise ValueError(f"{place}.{name}: {error}") from None
+    namespaces = () if found.get("allNamespaces") else found.get("namespaces", [found["namespace"]])
+    return PodSelector(
+        namespaces=tuple(namespaces),
+        of_load=found.get("load", False),
+        labels=found.get("selector", ""),
+        fields=found.get("fieldSelector", ""),
+        annotations=found.get("annotations", {}),
+        node_labels=found.get("nodeSelector", ""),
+        **{name: tuple(found.get(name, ())) for name in ("names", "nodes", "phases", "containers")},
+    )
 
 
-def _settings(found: Object) -> Mapping[str, Any]:
-    match found["action"]:
-        case "Partition":
-            return {"cut": True}
-        case "Network":
-            return _network(found["network"])
-        case "Disk":
-            disk = found["disk"]
-            state = {name: disk[name] for name in ("full", "failing", "torn")}
-            flipped = disk["flippedBits"]
-            return {"delay_s": _seconds(disk["delay"]), "flipped_bits": flipped, **state}
-        case "Clock":
-            clock = found["clock"]
-            return {"ahead_s": _seconds(clock["ahead"]), "drift": clock["driftPercent"] / 100}
-        case "CPU":
-            return {"processes": found["processes"]}
-        case "Memory":
-            return {"bytes": quantity.value(found["memory"])}
-        case "API":
-            return _api(found["api"])
-        case "DNS":
-            return _dns(found["dns"])
-    return {}
-
-
-def _network(found: Object) -> Object:
-    reorder = {"reorder": found["reorderPercent"] / 100} if "reorderPercent" in found else {}
-    return reorder | {
-        "delay_s": _seconds(found["delay"]),
-        "jitter_s": _seconds(found["jitter"]),
-        "loss": found["lossPercent"] / 100,
-        "bytes_per_s": quantity.value(found.get("bandwidth", "0")),
-    }
-
-
-def _api(found: Object) -> Object:
-    requests = dict(found["requests"])
-    return {
-        "effect": found["effect"],
-        "requests": {"user_agent": requests.pop("userAgent"), **requests},
-        "share": found["percent"] / 100,
-        "code": found["code"],
-        "retry_after_s": found["retryAfterSeconds"],
-        "delay_s": _seconds(found["delay"]),
-    }
-
-
-def _dns(found: Object) -> Object:
-    shared = {"effect": found["effect"], "names": found["names"]}
-    return {**shared, "share": found["percent"] / 100, "delay_s": _seconds(found["delay"])}
-
-
-def _check(found: Object) -> Check:
+def _check(found: Object, directory: str | None) -> Check:
     return Check(
         name=found["name"],
         http=found.get("http"),
         prometheus=found.get("prometheus"),
         command=found.get("command", ()),
         python=found.get("python", ""),
-        every_s=_seconds(found["every"]),
-        timeout_s=_seconds(found["timeout"]),
-        longest_outage_s=_seconds(found["longestOutage"]),
+        every_s=seconds(found["every"]),
+        timeout_s=seconds(found["timeout"]),
+        longest_outage_s=seconds(found["longestOutage"]),
+        failure_threshold=found["failureThreshold"],
+        after_s=seconds(found["after"]),
+        for_s=_optional(found.get("for")),
+        stop_on_failure=found["stopOnFailure"],
+        directory=directory,
     )
 
 
-def _perhaps(text: str | None) -> float | None:
-    return None if text is None else _seconds(text)
-
-
-def _seconds(text: str) -> float:
-    return parse_duration(text).seconds
+def _optional(text: str | None) -> float | None:
+    return None if text is None else seconds(text)
 
 
 def moments(fault: Fault, duration_s: float) -> list[float]:
-    """When the fault comes, in seconds from the beginning; never later than `duration_s`."""
+    """Return the fault's start times, in seconds from the start of the run."""
     return [fault.after_s + number * fault.every_s for number in range(_times(fault, duration_s))]
 
 

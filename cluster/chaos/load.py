@@ -52,6 +52,7 @@ class Load:
         new_client: NewClient,
         think_s: tuple[float, float] = THINK_S,
         writes_per_s: float = 0.0,
+        namespace: str = NAMESPACE,
     ) -> None:
         """`new_client`: one that knows all servers, and prefers any of them. `think_s`: how long
         a worker waits between requests, at least and at most. With `writes_per_s` they wait only
@@ -60,7 +61,7 @@ class Load:
         self.calls: list[Call] = []
         self.watched: list[Watched] = []
         self._randomness, self._new_client = randomness, new_client
-        self._number = 0
+        self._number, self._namespace = 0, namespace
 
     # ---- workers
 
@@ -98,24 +99,24 @@ class Load:
 
     async def _read(self, client: Client, name: str) -> Object | None:
         call = Call("get", name, time.monotonic())
-        return await self._note(call, lambda: client.get(RESOURCE, name, NAMESPACE))
+        return await self._note(call, lambda: client.get(RESOURCE, name, self._namespace))
 
     async def _send(self, client: Client, call: Call, current: Object | None) -> Object:
         name, data = call.name, {"value": call.value}
         match call.verb:
             case "create":
                 new = {"metadata": {"name": name}, "data": data}
-                return await client.create(RESOURCE, new, NAMESPACE)
+                return await client.create(RESOURCE, new, self._namespace)
             case "update":
                 assert current is not None
                 return await client.update(RESOURCE, {**current, "data": data})
             case "patch":
-                return await client.patch(RESOURCE, name, {"data": data}, NAMESPACE)
+                return await client.patch(RESOURCE, name, {"data": data}, self._namespace)
             case "delete":
-                return await client.delete(RESOURCE, name, NAMESPACE)
+                return await client.delete(RESOURCE, name, self._namespace)
             case "get":
-                return await client.get(RESOURCE, name, NAMESPACE)
-        return await client.list(RESOURCE, NAMESPACE)
+                return await client.get(RESOURCE, name, self._namespace)
+        return await client.list(RESOURCE, self._namespace)
 
     async def _note(self, call: Call, send: Callable[[], Awaitable[Object]]) -> Object | None:
         """Record the call and its outcome; the answer, if there was a good one."""
@@ -132,7 +133,7 @@ class Load:
         """Lists at one server, also while it is broken: what it answers then must be true too."""
         while True:
             call = Call("list", "*", time.monotonic(), server=name)
-            await self._note(call, lambda: client.list(RESOURCE, NAMESPACE))
+            await self._note(call, lambda: client.list(RESOURCE, self._namespace))
             if call.outcome == "failed":
                 call.outcome = "open"  # it is this server that was broken
             await asyncio.sleep(PINNED_EVERY_S)
@@ -161,7 +162,7 @@ class Load:
         while True:
             client = self._new_client()
             try:
-                page = await client.list(RESOURCE, NAMESPACE)
+                page = await client.list(RESOURCE, self._namespace)
                 return Watched(int(page["metadata"]["resourceVersion"]))
             except (ApiError, ClientError):
                 await asyncio.sleep(QUIET_S)  # a fault came first
@@ -172,7 +173,7 @@ class Load:
         watched.streams += 1
         stream = client.watch(
             RESOURCE,
-            NAMESPACE,
+            self._namespace,
             resource_version=str(watched.reached),
             timeout_s=self._randomness.randrange(*STREAM_S),
             bookmarks=True,

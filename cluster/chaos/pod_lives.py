@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from cluster.chaos.load import NAMESPACE
 from cluster.machinery.meta import Object
 from cluster.verify.history import Change, History
 
@@ -14,21 +13,24 @@ from cluster.verify.history import Change, History
 class PodLives:
     """Their program never ends by itself."""
 
+    namespace: str = ""
     slowest_s: float = 0.0
+    starts: int = 0
     restarted: list[str] = field(default_factory=list)
     _waiting: dict[str, float] = field(default_factory=dict)
     """By uid: when the pod was created."""
 
     def note(self, change: Change, history: History) -> None:
-        if change.kind != "Pod" or not change.key.startswith(f"pods/{NAMESPACE}/"):
+        if change.kind != "Pod" or not change.key.startswith(f"pods/{self.namespace}/"):
             return
         uid = change.obj["metadata"]["uid"]
         if change.old is None:
             self._waiting[uid] = change.now_s
+            self.starts += 1
         elif change.new is None or uid in history.ready_s:
             self._waited(uid, change.now_s)
         if change.new is not None and _restarts(change.new) > _restarts(change.old or {}):
-            self.restarted.append(f"{change.key}: its container was started again")
+            self.restarted.append(change.key.rpartition("/")[2])
 
     def _waited(self, uid: str, now_s: float) -> None:
         since_s = self._waiting.pop(uid, now_s)

@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 
 from actors.seams.randomness import Randomness
-from actors.tasks import Tasks
-from cluster.chaos.checks import Asked
+from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.experiment import Check
 from cluster.client import Client, ClientError
 from cluster.machinery import meta
@@ -22,9 +20,10 @@ NAME = "load"
 PORT = 8080
 REPLACED_S = 2.0
 START_S = 60.0
-ASKED_S, ANSWER_S = 0.25, 4.0
-ENOUGH = 12
-"""Good answers in a row: every pod has given some."""
+PROBE_S, TIMEOUT_S = 0.25, 4.0
+CHECK = "pods"
+SUCCESSES = 12
+"""Successful probes in a row, enough to have reached every pod."""
 
 PROGRAM = f"""
 import http.server, os, signal, socket
@@ -48,79 +47,32 @@ http.server.ThreadingHTTPServer((os.environ["POD_IP"], {PORT}), Handler).serve_f
 
 
 class Pods:
-    """`count` of them, in the namespace that is given; with 0 nothing is done.
-
-    What cannot work on a cluster anyway leaves the experiment undecided: `working` is false.
-    """
+    """`count` pods in a namespace that the caller creates and deletes."""
 
     def __init__(self, client: Client, namespace: str, count: int, randomness: Randomness) -> None:
         self._client, self._namespace, self._count = client, namespace, count
         self._randomness = randomness
-        self._replacing: asyncio.Task[None]
-        self.working = False
-        self._http = {"url": "", "status": 200}
-        self.asked = Asked(Check("pods", ASKED_S, ANSWER_S, float("inf"), self._http))
 
-    async def start(self) -> str:
-        """Wait until they answer; why they do not."""
-        if self._count:
-            await self.stop()  # what an experiment left that was killed
-            try:
-                await self._start()
-                self.working = True
-            except (ApiError, ClientError, TimeoutError) as error:
-                return str(error) or f"they did not answer within {START_S:g} s"
-        return ""
+    async def start(self) -> CheckMonitor:
+        """Create the pods, and return the monitor of their Service once they are ready.
 
-    async def _start(self) -> None:
-        service = await self._create("services", _service())
-        await self._create("poddisruptionbudgets.policy", _budget())
-        await self._create("deployments.apps", _deployment(self._count))
-        self._http["url"] = f"http://{service['spec']['clusterIP']}/"
+        Raises ApiError, ClientError and TimeoutError.
+        """
+        service = await self._client.create("services", _service(), self._namespace)
+        await self._client.create("poddisruptionbudgets.policy", _budget(), self._namespace)
+        await self._client.create("deployments.apps", _deployment(self._count), self._namespace)
         async with asyncio.timeout(START_S):
             while (await self._ready()) < self._count:  # noqa: ASYNC110 - asks the API each time
-                await asyncio.sleep(ASKED_S)
-            await self._answer()
-
-    async def _create(self, resource: str, obj: Object) -> Object:
-        return await self._client.create(resource, obj, self._namespace)
+                await asyncio.sleep(PROBE_S)
+        address = service["spec"]["clusterIP"]
+        http = {"url": f"http://{f'[{address}]' if ':' in address else address}/", "status": 200}
+        return CheckMonitor(Check(CHECK, PROBE_S, TIMEOUT_S, float("inf"), http), SUCCESSES)
 
     async def _ready(self) -> int:
         found = await self._client.get("deployments.apps", NAME, self._namespace)
         return int((found.get("status") or {}).get("readyReplicas") or 0)
 
-    async def _answer(self) -> None:
-        """Return once the Service has given good answers alone for a while."""
-        good = 0
-        while good < ENOUGH:
-            begun_s = time.monotonic()
-            problem = await self.asked.ask()
-            self.asked.note(problem, begun_s, time.monotonic())
-            good = 0 if problem else good + 1
-            await asyncio.sleep(ASKED_S if problem else 0)
-
-    def begin(self, tasks: Tasks) -> None:
-        """Replace one after the other, and ask them all the time."""
-        if self.working:
-            tasks.run("check", self.asked.run(), NAME)
-            self._replacing = tasks.run("pods", self._replace())
-
-    def rest(self) -> None:
-        """Replace none any more."""
-        if self.working:
-            self._replacing.cancel()
-
-    async def recover(self, until_s: float) -> None:
-        """Wait until they answer again, which they have to by then."""
-        if not self.working:
-            return
-        self.asked.unanswered = True
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(max(ANSWER_S, until_s - time.monotonic())):
-                await self._answer()
-                self.asked.unanswered = False
-
-    async def _replace(self) -> None:
+    async def keep_replacing(self) -> None:
         while True:
             await asyncio.sleep(REPLACED_S)
             with contextlib.suppress(ApiError, ClientError):
@@ -133,14 +85,6 @@ class Pods:
         ready = sorted(meta.name(pod) for pod in alive if meta.condition_is(pod, "Ready"))
         if ready and len(alive) >= self._count:
             await self._client.delete("pods", self._randomness.choice(ready), self._namespace)
-
-    async def stop(self) -> None:
-        """Remove everything."""
-        if not self._count:
-            return
-        for resource in ("deployments.apps", "services", "poddisruptionbudgets.policy"):
-            with contextlib.suppress(ApiError, ClientError):
-                await self._client.delete(resource, NAME, self._namespace)
 
 
 def _service() -> Object:

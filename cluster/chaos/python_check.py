@@ -22,6 +22,8 @@ def problem(place: str) -> str | None:
     result = function()
     if inspect.iscoroutine(result):
         result = asyncio.run(result)
+    elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+        return f"{name} is a generator, so its body was not run; remove `yield`"
     return None if result is None or result else f"{name} returned {result!r}"
 
 

@@ -1,207 +1,265 @@
-"""Runs an experiment on a running cluster: load, faults at their time, recovery, verdict."""
+"""Runs an experiment on a cluster: preconditions, load, faults, recovery and the verdict."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import heapq
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import replace
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
-from actors.tasks import Tasks
-from cluster.chaos import targets, verdict
+from actors.tasks import Tasks, alongside, end
+from cluster.chaos import checks, cleanup, evidence, pods, targets, verdict
 from cluster.chaos.actions import Actions
-from cluster.chaos.checks import Asked
+from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.components import RunningComponents
-from cluster.chaos.experiment import Experiment, Fault, moments
-from cluster.chaos.load import NAMESPACE, Load
-from cluster.chaos.members import Members
-from cluster.chaos.pods import Pods
+from cluster.chaos.control_plane_load import USER_AGENT, ControlPlaneLoad
+from cluster.chaos.events import EventLog
+from cluster.chaos.evidence import Occurrence
+from cluster.chaos.experiment import Experiment, moments
 from cluster.chaos.recovery import Recovery
-from cluster.chaos.truth import Truth
+from cluster.chaos.runs import Run
 from cluster.chaos.verdict import Observed, Row
 from cluster.chaos.workloads import WorkloadChecks
-from cluster.client import Client, ClientError
-from cluster.client.config import ClientConfig
+from cluster.client import Client, ClientConfig, ClientError
+from cluster.compose import store_access
 from cluster.machinery.status import ApiError
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError
 
-CALL_TIMEOUT_S = 5.0
-LOOK_S = 0.25
+POLL_S = 0.25
 SETTLE_S = 30.0
-NOT_RUN = (ApiError, ClientError, StoreError)
-"""What `Runner.run` raises if the cluster does not work before the first fault."""
+VERIFY_S = 10.0
+"""How long a check is retried before the first fault."""
 Tell = Callable[[str], None]
 
 
+class NotStarted(Exception):
+    """A precondition does not hold, so no fault is injected. The arguments are the reasons."""
+
+
+def admin_client(folder: str) -> Client:
+    config = ClientConfig.from_kubeconfig(str(Path(folder, "kubeconfig")))
+    return Client(config, system_seams(), USER_AGENT)
+
+
 class Runner:
-    """One experiment on the cluster whose folder is given; `tell` gets a line for each event."""
+    """One run on the cluster in `folder`. `tell` receives a line for each fault and check change.
 
-    def __init__(self, folder: str, experiment: Experiment, seed: int, tell: Tell) -> None:
-        self._experiment, self._tell, self._seams = experiment, tell, system_seams()
-        self._config = ClientConfig.from_kubeconfig(str(Path(folder, "kubeconfig")))
-        self._admin = Client(self._config, self._seams, "raykube-chaos")
-        choice = seeded_randomness(f"{seed}/targets")
-        self._components = RunningComponents(folder)
-        self._actions = Actions(self._components, self._admin, choice)
-        self._randomness = seeded_randomness(f"{seed}/load")
-        think_s = (0.0, 2 * experiment.load.clients / experiment.load.requests_per_s)
-        self._load = Load(self._randomness, self._any_server, think_s, experiment.load.writes_per_s)
-        self._tasks = Tasks()
-        self._seen = Observed(0.0)
-        self._asked = [Asked(check) for check in experiment.checks]
-        choice = seeded_randomness(f"{seed}/pods")
-        self._pods = Pods(self._admin, NAMESPACE, experiment.load.pods, choice)
-        self._recovery, self._deadline_s = Recovery(), 0.0
-        self._clients: list[Client] = []
-        self._planned: list[asyncio.Task[None]] = []
+    The run ends early, with a result, when its task is cancelled or `run.request_stop` is called.
+    """
 
-    async def run(self, endpoints: list[str], store_files: dict[str, str]) -> Row:
-        """`endpoints`, `store_files`: how the store itself is asked what was written."""
-        made = await self._prepare()
-        store = StoreClient(endpoints, store_files)
-        truth, workloads = Truth(store), WorkloadChecks(store)
-        members = Members(store, self._named(endpoints))
-        try:
-            if problem := await self._pods.start():
-                self._seen.without_pods = problem
-                self._tell(f"without pods, which do not work on this cluster: {problem}")
-            await store.start(self._seams)
-            await truth.start()
-            await workloads.start()
-            self._begin()
-            members.begin(self._tasks)
+    def __init__(self, folder: str, experiment: Experiment, run: Run, tell: Tell) -> None:
+        self._folder, self._experiment, self._run, self._tell = folder, experiment, run, tell
+        self._seed, self._id = run.about["seed"], run.about["id"]
+        self._admin, self._components = admin_client(folder), RunningComponents(folder)
+        choice = seeded_randomness(f"{self._seed}/targets")
+        self._actions = Actions(
+            self._components, self._admin, choice, run.record, str(run.end_file)
+        )
+        self._members = store_access.client_addresses(folder)
+        self._store = StoreClient([*self._members.values()], store_access.certificates(folder))
+        self._tasks, self._faults, self._recovery = Tasks(), Tasks(), Recovery()
+        self._seen = Observed(time.monotonic())
+        self._load: ControlPlaneLoad | None = None
+        self._pods: pods.Pods | None = None
+        self._events: EventLog | None = None
+        self.monitors: list[CheckMonitor] = []
+        self.occurrences: list[Occurrence] = []
+        self.phase = "preparing"
+
+    def now(self) -> float:
+        """Return the seconds since the start of the experiment's duration."""
+        return time.monotonic() - self._seen.begun_s
+
+    async def run(self) -> Row:
+        seen = self._seen
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(self._admin.close)
+            stack.push_async_callback(self._clean_up)
             try:
+                workloads = await self._prepare_unless_stopped(stack)
+            except NotStarted as error:
+                seen.not_started = [*error.args]
+            except (ApiError, ClientError, StoreError) as error:
+                seen.not_started = [f"the cluster does not work: {error}"]
+            else:
                 await self._play()
-            except asyncio.CancelledError:
-                await self._interrupted()
-            await self._end(truth, workloads, members)
-        finally:
-            await self._tasks.stop()
-            await truth.stop()
-            await workloads.stop()
-            await store.stop()
-            await self._clean(made)
-        begun = {"begunUnixSeconds": round(time.time() - self._now(), 3)}
-        return verdict.judge(self._experiment, self._seen) | begun
+                await self._finish(workloads)
+        seen.ended_s = max(seen.ended_s, seen.begun_s)
+        seen.faults = [occurrence.summary() for occurrence in self.occurrences]
+        seen.checks = [monitor.history.summary() for monitor in self.monitors]
+        return verdict.judge(self._experiment, seen) | {
+            "begunUnixSeconds": round(time.time() - self.now(), 3),
+            "events": self._events.rows if self._events else [],
+            "omittedEvents": self._events.omitted if self._events else 0,
+        }
 
-    # ---- the load
+    def _say(self, text: str) -> None:
+        self._tell(f"{self.now():6.1f} s  {text}")
 
-    async def _prepare(self) -> bool:
-        """An empty namespace; whether it was made for this."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SETTLE_S):
-                while await self._is_going():  # noqa: ASYNC110 - that of the last experiment
-                    await asyncio.sleep(LOOK_S)
-        try:
-            await self._admin.create("namespaces", {"metadata": {"name": NAMESPACE}})
-            return True
-        except ApiError as error:
-            if error.reason != "AlreadyExists":
-                raise
-        for item in (await self._admin.list("configmaps", NAMESPACE))["items"]:
-            await self._admin.delete("configmaps", item["metadata"]["name"], NAMESPACE)
-        return False
+    # ---- before the first fault
 
-    async def _is_going(self) -> bool:
-        found = await self._admin.find("namespaces", NAMESPACE)
-        return found is not None and "deletionTimestamp" in found["metadata"]
+    async def _prepare_unless_stopped(self, stack: contextlib.AsyncExitStack) -> WorkloadChecks:
+        async with alongside(self._prepare(stack)) as (preparing,):
+            while not (preparing.done() or await self._is_stopped_within(preparing)):
+                continue
+            if not preparing.done():
+                self._seen.interrupted = True
+                raise NotStarted("the run was stopped")
+            workloads: WorkloadChecks = preparing.result()
+            return workloads
 
-    def _named(self, endpoints: list[str]) -> dict[str, str]:
-        known = self._components.addresses().items()
-        names = {address: name for name, addresses in known for address in addresses}
-        return {names.get(endpoint, endpoint): endpoint for endpoint in endpoints}
-
-    def _servers(self) -> list[str]:
-        picture = self._components.picture()
-        servers = [name for name, entry in picture.items() if entry["kind"] == "api-server"]
-        return [f"https://{address}" for name in servers for address in picture[name]["addresses"]]
-
-    def _any_server(self) -> Client:
-        servers = self._servers() or [*self._config.servers]
-        self._randomness.shuffle(servers)
-        return self._client(*servers)
-
-    def _client(self, *servers: str) -> Client:
-        config = replace(self._config, servers=servers)
-        return Client(config, self._seams, "raykube-chaos", timeout_s=CALL_TIMEOUT_S)
-
-    def _begin(self) -> None:
-        self._seen.begun_s = time.monotonic()
+    async def _prepare(self, stack: contextlib.AsyncExitStack) -> WorkloadChecks:
+        """Verify the preconditions and start every observer. Raises NotStarted."""
+        plan, namespace = self._experiment.load, ""
+        await self._verify_cluster()
+        if plan.clients or plan.pods:
+            namespace = await cleanup.create_namespace(self._admin, self._run)
+        self._actions.selection.load_namespace = namespace
+        await self._verify_checks(namespace)
+        await self._verify_faults()
+        await self._store.start(self._admin.seams)
+        stack.push_async_callback(self._store.stop)
+        workloads = WorkloadChecks(self._store, namespace)
+        events = EventLog(self._store, self._experiment.namespaces, namespace, self.now)
+        for observer in (workloads, events):
+            stack.push_async_callback(observer.stop)
+            await observer.start()
+        self._events, self._seen.begun_s = events, time.monotonic()
         self._recovery.faults_end(self._seen.begun_s)
-        for _ in range(self._experiment.load.clients):
-            self._tasks.run("load", self._load.work())
-        for _ in range(self._experiment.load.watchers):
-            self._tasks.run("watcher", self._load.watch())
-        for server in self._servers():
-            client = self._client(server)
-            self._clients.append(client)
-            self._tasks.run("reader", self._load.read_at(server, client))
-        for asked in self._asked:
-            self._tasks.run("check", asked.run(), asked.check.name)
-        self._pods.begin(self._tasks)
-        self._tasks.run("leaders", self._follow_leaders())
+        if plan.clients:
+            self._load = ControlPlaneLoad(
+                plan, namespace, self._seed, self._admin.config, self._admin.seams,
+                self._components, self._store, self._members,
+            )  # fmt: skip
+            stack.push_async_callback(self._load.stop)
+        stack.push_async_callback(self._tasks.stop)
+        if self._load:
+            await self._load.start(self._tasks)
+        return workloads
+
+    async def _verify_cluster(self) -> None:
+        deadline_s = time.monotonic() + SETTLE_S
+        while not targets.is_whole(picture := self._components.picture()):
+            if time.monotonic() > deadline_s:
+                unready = ", ".join(name for name, entry in picture.items() if not entry["ready"])
+                cause = f"not ready: {unready}" if unready else "a leader or the supervisor is down"
+                raise NotStarted(f"the cluster is not healthy ({cause}); see `raykube status`")
+            await asyncio.sleep(POLL_S)
+
+    async def _verify_checks(self, namespace: str) -> None:
+        for check in self._experiment.checks:
+            try:
+                resolved = await checks.with_service_address(check, self._admin)
+            except ApiError as error:
+                raise NotStarted(f"check {check.name} has no Service: {error}") from None
+            self.monitors.append(CheckMonitor(resolved))
+        if count := self._experiment.load.pods:
+            choice = seeded_randomness(f"{self._seed}/pods")
+            self._pods = pods.Pods(self._admin, namespace, count, choice)
+            try:
+                self.monitors.append(await self._pods.start())
+            except TimeoutError:
+                text = f"the pods of spec.load.pods were not ready within {pods.START_S:g} s"
+                raise NotStarted(text) from None
+        async with alongside(*(monitor.verify(VERIFY_S) for monitor in self.monitors)) as results:
+            for result in asyncio.as_completed(results):
+                if not await result:
+                    await asyncio.wait(results, timeout=1.0)  # Others may be about to fail too.
+                    raise NotStarted(*checks.not_holding(each.history for each in self.monitors))
+
+    async def _verify_faults(self) -> None:
+        refused = []
+        for fault in self._experiment.faults:
+            preview = await self._actions.preview(fault)
+            what = f"{fault.place} ({fault.action})"
+            if preview["unmatched"]:
+                self._tell(f"warning: {what}: for now, {preview['problem']}")
+            elif preview["problem"]:
+                refused.append(f"{what} cannot be injected: {preview['problem']}")
+        if refused:
+            raise NotStarted(*refused)
 
     # ---- faults
 
     async def _play(self) -> None:
-        self._planned = [
-            self._tasks.run("fault", self._at(moment_s, fault), fault.action)
-            for fault in self._experiment.faults
-            for moment_s in moments(fault, self._experiment.duration_s)
-        ]
-        left_s = self._experiment.duration_s
-        while self._now() < left_s or not all(task.done() for task in self._planned):
-            if self._is_to_stop():
-                await self._heal()
-                return
-            await asyncio.sleep(LOOK_S)
+        self.phase = "running"
+        for monitor in self.monitors:
+            self._tasks.run("check", monitor.watch(self.now, self._say), monitor.history.check.name)
+        self._tasks.run("leaders", self._follow_components())
+        replacing = self._pods and self._tasks.run("pods", self._pods.keep_replacing())
+        schedule = self._faults.run("schedule", self._start_faults())
+        while self._faults.running or self.now() < self._experiment.duration_s:
+            if await self._is_stopped_within(schedule):
+                self._seen.interrupted = not self._experiment.until_stopped
+                self._tell("stopping: ending the faults and waiting for recovery")
+            elif not self._must_abort():
+                continue
+            await self._end_faults()
+            break
+        if replacing:
+            await end(replacing)
 
-    async def _interrupted(self) -> None:
-        """By Ctrl-C or `raykube chaos stop`: end the faults, and tell what was seen until now."""
-        task = asyncio.current_task()
-        assert task is not None
-        task.uncancel()
-        self._tell("stopping: faults end, the cluster recovers; once more to leave at once")
-        self._seen.interrupted = True
-        await self._heal()
+    async def _is_stopped_within(self, work: asyncio.Future[Any]) -> bool:
+        """Wait for a moment, or until `work` is done. Return whether the run was told to stop."""
+        try:
+            await (asyncio.sleep(POLL_S) if work.done() else asyncio.wait([work], timeout=POLL_S))
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            assert task is not None
+            task.uncancel()
+            return True
+        return self._run.end_file.exists()
 
-    def _now(self) -> float:
-        return time.monotonic() - self._seen.begun_s
-
-    async def _at(self, moment_s: float, fault: Fault) -> None:
-        await asyncio.sleep(moment_s - self._now())
-        done = await self._actions.do(fault)
-        at_s = self._now()
-        self._recovery.faults_end(max(self._recovery.faults_end_s, time.monotonic() + fault.for_s))
-        self._seen.faults.append({
-            "action": fault.action, "targets": done.targets, "problem": done.problem,
-            "atSeconds": round(at_s, 2), "forSeconds": fault.for_s,
-        })  # fmt: skip
-        what = targets.told(done.targets, done.problem)
-        self._tell(f"{at_s:6.1f} s  {fault.action} {what}")
-
-    async def _heal(self) -> None:
-        for planned in self._planned:
-            planned.cancel()
-        await self._actions.heal()
-        self._recovery.faults_end(time.monotonic())
-
-    def _is_to_stop(self) -> bool:
+    def _must_abort(self) -> bool:
         limit_s = self._experiment.stop_after_outage_s
-        if limit_s is None:
-            return False
-        recent = [c.returned_s for c in self._load.calls[-500:] if c.outcome in ("ok", "refused")]
-        silent_s = time.monotonic() - max(recent, default=self._seen.begun_s)
-        if silent_s > limit_s:
-            self._seen.stopped = f"stopped: no request was answered for {silent_s:.1f} s"
+        silent_s = self._load.silent_s(self._seen.begun_s) if self._load else 0.0
+        if limit_s is not None and silent_s > limit_s:
+            self._seen.stopped = f"stopped: no request got a response for {silent_s:.1f} s"
+        for history in (monitor.history for monitor in self.monitors):
+            if history.exceeded and history.check.stop_on_failure:
+                self._seen.stopped = f"stopped: check {history.check.name} failed"
         return bool(self._seen.stopped)
 
-    async def _follow_leaders(self) -> None:
+    async def _start_faults(self) -> None:
+        faults, duration_s = self._experiment.faults, self._experiment.duration_s
+        times = ([(s, number) for s in moments(f, duration_s)] for number, f in enumerate(faults))
+        for moment_s, number in heapq.merge(*times):
+            await asyncio.sleep(moment_s - self.now())
+            occurrence_id = f"{self._id}/{len(self.occurrences)}"
+            self.occurrences.append(Occurrence(faults[number], occurrence_id, self.now()))
+            self._faults.run("fault", self._inject(self.occurrences[-1]), faults[number].action)
+
+    async def _inject(self, occurrence: Occurrence) -> None:
+        fault, begun_s = occurrence.fault, time.monotonic()
+        try:
+            await self._actions.do(occurrence)
+            # A drain has already spent its time on evictions.
+            end_s = (begun_s if fault.action == "Drain" else time.monotonic()) + fault.for_s
+            self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
+            self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
+            await occurrence.follow()
+        except asyncio.CancelledError:
+            occurrence.lasted_s = min(fault.for_s, self.now() - occurrence.at_s)
+            occurrence.problem = occurrence.problem or ("" if occurrence.targets else "stopped")
+            raise
+        if occurrence.targets:
+            effects = evidence.describe(occurrence.summary()) or "no effect was observed"
+            self._say(f"{fault.action} has ended; {effects}")
+
+    async def _end_faults(self) -> None:
+        await self._faults.stop()
+        self._seen.leftovers += await cleanup.end_faults(self._run, self._components, self._admin)
+        self._recovery.faults_end(time.monotonic())
+        cut_short = (each for each in self.occurrences if each.lasted_s is not None)
+        await asyncio.gather(*(occurrence.observe() for occurrence in cut_short))
+
+    async def _follow_components(self) -> None:
         known: dict[str, str | None] = {}
         pids: dict[str, int] = {}
         while True:
@@ -212,73 +270,59 @@ class Runner:
                 name = targets.leader(picture, kind)
                 if name != known.get(kind):
                     known[kind] = name
-                    row = {"kind": kind, "name": name, "atSeconds": round(self._now(), 2)}
+                    row = {"kind": kind, "name": name, "atSeconds": round(self.now(), 2)}
                     self._seen.leaders.append(row)
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
-    # ---- the end
+    # ---- after the last fault
 
-    async def _end(self, truth: Truth, workloads: WorkloadChecks, members: Members) -> None:
-        self._pods.rest()  # until now it has given the cluster work, however early faults ended
-        quiet_s = max(self._recovery.faults_end_s, time.monotonic())
-        self._deadline_s = quiet_s + self._experiment.recovery_s
-        await self._recover()
-        await self._converge(workloads)
-        await self._pods.recover(self._deadline_s)
+    async def _finish(self, workloads: WorkloadChecks) -> None:
+        self.phase, seen = "recovering", self._seen
+        deadline_s = (
+            max(self._recovery.faults_end_s, time.monotonic()) + self._experiment.recovery_s
+        )
+
+        async def wait_until(is_done: Callable[[], object]) -> None:
+            while not is_done() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - it polls
+                await asyncio.sleep(POLL_S)
+
+        def unsettled() -> list[str]:
+            return [*workloads.unsettled(), *workloads.unready(self._pods_hit())]
+
+        await wait_until(lambda: self._recovery.took_s is not None)
+        seen.whole_after_s = self._recovery.took_s
         with contextlib.suppress(TimeoutError, StoreError):
-            async with asyncio.timeout(SETTLE_S):
-                await self._settle()
-                await workloads.complete()
-        await self._converge(workloads)  # the load's last deletion may show only now
-        self._seen.ended_s = time.monotonic()
-        self._seen.checks = [*self._checked()]
+            await asyncio.wait_for(workloads.complete(), SETTLE_S)
+        await wait_until(lambda: not any(unsettled()))
+        await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in self.monitors))
+        if self._load:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._load.catch_up(), SETTLE_S)
+        seen.ended_s = time.monotonic()
+        for monitor in self.monitors:
+            monitor.history.close(self.now())
         await self._tasks.stop()
+        if self._load:
+            self._load.report_calls(seen)
         with contextlib.suppress(TimeoutError, StoreError):
             async with asyncio.timeout(SETTLE_S):
-                self._seen.writes = await truth.complete()
+                if self._load:
+                    await self._load.report_store(seen)
                 await workloads.complete()
-                self._seen.workloads = [*workloads.broken, *workloads.unsettled()]
-                self._seen.differences = await members.differences()
-        workloads.lives.end(self._seen.ended_s)
-        self._seen.lives = workloads.lives
-        self._seen.calls = [*self._load.calls, *members.calls]
-        self._seen.crashed = sorted(self._tasks.failures.counts)
-        self._seen.watched = self._load.watched
+                seen.workloads = [*workloads.broken, *unsettled(), *self._lost_pods(workloads)]
+        workloads.lives.end(seen.ended_s)
+        seen.lives = workloads.lives
+        seen.crashed = sorted({*self._tasks.failures.counts, *self._faults.failures.counts})
 
-    async def _converge(self, workloads: WorkloadChecks) -> None:
-        while any(workloads.unsettled()) and self._is_recovering():  # noqa: ASYNC110 - as `_settle`
-            await asyncio.sleep(LOOK_S)
+    def _pods_hit(self) -> set[str]:
+        return {uid for occurrence in self.occurrences for uid in occurrence.pod_uids}
 
-    def _is_recovering(self) -> bool:
-        return time.monotonic() < self._deadline_s
+    def _lost_pods(self, workloads: WorkloadChecks) -> list[str]:
+        """Without checks, the pods that faults hit are taken to be the application."""
+        return [] if self._experiment.checks else [*workloads.lost(self._pods_hit())]
 
-    async def _recover(self) -> None:
-        """Wait until everything is ready and led, or the time for it is up."""
-        while self._recovery.took_s is None and self._is_recovering():  # noqa: ASYNC110 - it polls
-            await asyncio.sleep(LOOK_S)
-        self._seen.whole_after_s = self._recovery.took_s
-
-    async def _settle(self) -> None:
-        """Until every watcher has seen all that was acknowledged by now."""
-        revisions = [call.revision for call in self._load.calls if call.outcome == "ok"]
-        goal = max(revisions, default=0)
-        for watched in self._load.watched:
-            while watched.reached < goal:  # noqa: ASYNC110 - the load has no event for it
-                await asyncio.sleep(LOOK_S)
-
-    def _checked(self) -> Iterator[Row]:
-        for asked in [*self._asked, *([self._pods.asked] if self._pods.working else ())]:
-            yield {
-                "name": asked.check.name, "answers": asked.answers, "failures": asked.failures,
-                "longestOutageSeconds": round(asked.longest_outage_s, 2),
-                "lastProblem": asked.last_problem, "broken": asked.broken,
-            }  # fmt: skip
-
-    async def _clean(self, made: bool) -> None:
-        for client in self._clients:
-            await client.close()
-        await self._pods.stop()
-        with contextlib.suppress(ApiError, ClientError):
-            if made:
-                await self._admin.delete("namespaces", NAMESPACE)
-        await self._admin.close()
+    async def _clean_up(self) -> None:
+        self.phase = "cleaning up"
+        if self._faults.running:  # The run is being abandoned.
+            await self._end_faults()
+        self._seen.leftovers += await cleanup.delete_objects(self._run, self._admin)

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from actors.injection import Evidence
 from actors.seams import Randomness
+from actors.supervisor import NO_RESPONSE
 from cluster.chaos.experiment import Target
-from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 Picture = Mapping[str, Mapping[str, Any]]
@@ -53,20 +54,33 @@ def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[
 
 
 def fitting_pods(
-    target: Target, pods: Iterable[Object], zones: Mapping[str, str]
+    target: Target, pods: Iterable[Object], nodes: Mapping[str, str] | None
 ) -> dict[str, Object]:
-    """Of those that its selector finds, the ones that run, by name. `zones`: of nodes."""
-    running = [pod for pod in pods if (pod.get("status") or {}).get("phase") == "Running"]
-    return {
-        meta.name(pod): pod
-        for pod in sorted(running, key=meta.name)
-        if not pod["metadata"].get("deletionTimestamp")
-        and target.zone in ("", zones.get(pod["spec"].get("nodeName")))
-    }
+    """Filter pods by the criteria that the API server does not apply, and key them by name.
+
+    `nodes` has the zones of the eligible nodes; None if the target has no zone or node selector.
+    """
+    selector = target.pods
+    assert selector is not None
+    names, qualify = {*selector.names}, len(selector.namespaces) != 1
+    found = {}
+    for pod in pods:
+        metadata, node = pod["metadata"], pod["spec"].get("nodeName")
+        name, full_name = metadata["name"], f"{metadata.get('namespace')}/{metadata['name']}"
+        if (
+            (pod.get("status") or {}).get("phase") in selector.phases
+            and not metadata.get("deletionTimestamp")
+            and (not names or name in names or full_name in names)
+            and selector.annotations.items() <= (metadata.get("annotations") or {}).items()
+            and (not selector.nodes or node in selector.nodes)
+            and (nodes is None or (node in nodes and target.zone in ("", nodes[node])))
+        ):
+            found[full_name if qualify else name] = pod
+    return dict(sorted(found.items()))
 
 
 def told(hit: Sequence[str], problem: str) -> str:
-    """What a fault has hit, and why not more."""
+    """Describe the targets that a fault has hit, and why it has not hit more."""
     if not hit:
         return f"nothing: {problem}"
     return ", ".join(hit) + (f", but not all: {problem}" if problem else "")
@@ -90,9 +104,26 @@ def zones(picture: Picture, of_nodes: Mapping[str, str]) -> dict[str, str]:
     return found
 
 
+def how_many(found: int, target: Target, percent: int | None = None) -> int:
+    """Return the number of targets to choose: `count`, `percent`, a whole zone, or one."""
+    if not target.percent:
+        return min(found, target.count or (found if target.is_zone else 1))
+    hundredths = found * (target.percent if percent is None else percent)
+    if target.rounding == "Up":
+        return -(-hundredths // 100)
+    return max(hundredths // 100, int(found > 0 and target.rounding == "Random"))
+
+
 def choose(found: Sequence[str], target: Target, randomness: Randomness) -> list[str]:
-    """`count` of them, or `percent` rounded up, or one; all of a zone."""
-    wanted = target.count or (len(found) if target.is_zone else 1)
-    if target.percent:
-        wanted = -(-len(found) * target.percent // 100)
-    return randomness.sample(list(found), min(wanted, len(found)))
+    is_drawn = target.rounding == "Random"
+    percent = randomness.randrange((target.percent or 0) + 1) if is_drawn else None
+    return randomness.sample(list(found), how_many(len(found), target, percent))
+
+
+def changes(before: Mapping[str, Any], now: Mapping[str, Any], *, silence: bool) -> Evidence:
+    """Compare two reports of the supervisor about a component, as evidence for a fault."""
+    pid = before.get("pid")
+    found: Evidence = {"processes exited": int(bool(pid and now) and now.get("pid") != pid)}
+    if silence:
+        found["components not responding"] = int(now.get("detail") == NO_RESPONSE)
+    return found

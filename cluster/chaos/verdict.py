@@ -1,4 +1,4 @@
-"""From what was asked, answered and written to figures and a verdict. Pure."""
+"""Derives the measurements and the verdict of a run from its observations. Pure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any
 
+from cluster.chaos import evidence
 from cluster.chaos.checker import wrong_answers
 from cluster.chaos.experiment import Experiment
 from cluster.chaos.history import WRITES, Call, Watched, Write
@@ -14,63 +15,80 @@ from cluster.chaos.pod_lives import PodLives
 
 PASSED, FAILED, UNDECIDED = "Passed", "Failed", "Undecided"
 SHOWN = 20
-ENDING = frozenset({"Kill", "Restart", "PowerOff", "Pause", "Disk", "KillRaylet"})
-"""Actions after which a component may start again."""
+ENDING = frozenset({
+    "Kill", "Restart", "PowerOff", "Pause", "Disk", "KillRaylet", "SwitchOffHost", "UnplugHost",
+})  # fmt: skip
+"""Actions after which a component may restart."""
+ENDING_CONTAINERS = frozenset({"KillContainer", "FailPod", "Memory", "Clock"})
+"""Actions after which the containers of a target pod may restart."""
 Row = dict[str, Any]
 
 
 @dataclass
 class Observed:
-    """Everything that was seen; times are seconds of the monotonic clock."""
+    """The observations of a run. Times are seconds of the monotonic clock."""
 
     begun_s: float
     ended_s: float = 0.0
     calls: Sequence[Call] = ()
     watched: Sequence[Watched] = ()
     writes: Sequence[Write] | None = None
-    """None: the store could not be asked."""
+    """The store's history of the load's objects. None if it could not be read."""
     workloads: Sequence[str] | None = None
-    """Promises to workloads that were broken. None: the store could not be asked."""
+    """The violated guarantees to workloads. None if the store could not be read."""
     differences: Sequence[str] = ()
-    """Between what members of the store hold at the end."""
+    """The differences between the data of the store's members at the end."""
     lives: PodLives = field(default_factory=PodLives)
     restarted: list[str] = field(default_factory=list)
-    """Components that run in another process than before."""
+    """The components whose process has changed."""
     faults: list[Row] = field(default_factory=list)
     leaders: list[Row] = field(default_factory=list)
     checks: list[Row] = field(default_factory=list)
     whole_after_s: float | None = None
-    """From the last fault's end until everything was ready and led; None: never."""
+    """The recovery time of the components after the last fault. None if they did not recover."""
+    not_started: Sequence[str] = ()
+    """The preconditions that did not hold. No fault was injected then."""
     stopped: str = ""
-    """Why it ended before its time."""
+    """Why the run aborted itself."""
     interrupted: bool = False
-    """Ended by hand."""
-    without_pods: str = ""
-    """Why the pods of the load did not work before the first fault."""
+    """Whether a user stopped the run."""
     crashed: Sequence[str] = ()
-    """The kinds of its own tasks that an exception has ended."""
+    """The kinds of the run's own tasks that raised an exception."""
+    leftovers: list[str] = field(default_factory=list)
+    """The faults and objects that could not be removed."""
 
     def doubts(self) -> Iterable[str]:
-        """Why not all was seen that was to be."""
+        """Yield the reasons why the observations are incomplete."""
         if self.interrupted:
-            yield "it was stopped before its time"
-        if self.without_pods:
-            yield f"it ran without the pods of spec.load.pods: {self.without_pods}"
+            yield "the run was stopped before its end"
         for kind in self.crashed:
-            yield f"its own task {kind!r} has failed: the traceback is on standard error"
+            yield f"the run's task {kind!r} failed; the traceback is on standard error"
 
 
 def judge(experiment: Experiment, seen: Observed) -> Row:
-    """The result: a verdict, its reasons, figures, and what a report draws."""
-    calls = [call.since(seen.begun_s) for call in seen.calls]  # as the times of faults are told
+    """Return the result: the verdict with its reasons, measurements, and the data for a report."""
+    calls = [call.since(seen.begun_s) for call in seen.calls]
     wrong = wrong_answers(calls, seen.writes, seen.watched) if seen.writes is not None else []
     figures = _figures(seen)
-    broken = [*_broken(experiment, seen, figures), *wrong[:SHOWN], *(seen.workloads or ())[:SHOWN]]
+    objectives = [*_objectives(experiment, seen, figures)]
+    if seen.not_started:
+        decision = decide([], [f"no fault was injected: {each}" for each in seen.not_started])
+    else:
+        broken = [*_broken_checks(seen), *_broken(experiment, seen, figures), *wrong[:SHOWN]]
+        broken += [miss for row, miss in objectives if row["met"] is False]
+        unmeasured = (
+            f"objective {r['name']} was not measured" for r, _ in objectives if r["met"] is None
+        )
+        decision = decide(broken, [*_undecided(experiment, seen), *unmeasured])
     return {
-        **decide(broken, [*_undecided(seen)]),
+        **decision,
+        "warnings": seen.leftovers,
+        "interrupted": seen.interrupted,
+        "baseline": not experiment.faults,
+        "hasLoad": bool(experiment.load.clients) and not seen.not_started,
         "wrongAnswers": len(wrong),
         "figures": figures,
-        "objectives": [row for row, _ in _objectives(experiment, figures)],
+        "objectives": [row for row, _ in objectives],
         "faults": seen.faults,
         "leaders": seen.leaders,
         "checks": seen.checks,
@@ -78,9 +96,34 @@ def judge(experiment: Experiment, seen: Observed) -> Row:
     }
 
 
+def unjudged(reason: str) -> Row:
+    """Return the result of a run whose observations are lost."""
+    empty: Row = {
+        name: [] for name in ("warnings", "objectives", "faults", "leaders", "checks", "timeline")
+    }
+    figures = dict.fromkeys(_figures(Observed(0.0)))
+    return (
+        decide([], [reason]) | empty | {"hasLoad": False, "wrongAnswers": None, "figures": figures}
+    )
+
+
 def decide(broken: list[str], undecided: list[str]) -> Row:
     verdict = FAILED if broken else UNDECIDED if undecided else PASSED
     return {"verdict": verdict, "reasons": broken + undecided}
+
+
+def worst(verdicts: Iterable[str]) -> str:
+    return max(verdicts, key=(PASSED, UNDECIDED, FAILED).index)
+
+
+def _broken_checks(seen: Observed) -> Iterable[str]:
+    for check in seen.checks:
+        name, problem = check["name"], check["lastProblem"] or "no result"
+        if check["exceeded"]:
+            took_s, limit_s = check["longestOutageSeconds"], check["limitSeconds"]
+            yield f"check {name} failed for {took_s} s (limit: {limit_s:g} s): {problem}"
+        if not check["heldAtEnd"] and "check" not in seen.crashed:
+            yield f"check {name} does not hold at the end: {problem}"
 
 
 def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[str]:
@@ -89,64 +132,71 @@ def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[st
         yield f"{figures['lostWrites']} acknowledged writes are lost, first {first}"
     if seen.stopped:
         yield seen.stopped
-    for row, what in _objectives(experiment, figures):
-        if not row["met"]:
-            yield f"{what} {row['measured']} s; {row['limit']:g} s are allowed"
     is_late = seen.whole_after_s is None or seen.whole_after_s > experiment.recovery_s
     if is_late and not seen.stopped:
-        yield f"the cluster was not whole within {experiment.recovery_s:g} s after the last fault"
-    for check in seen.checks:
-        if check["broken"]:
-            yield (
-                f"check {check['name']} failed for {check['longestOutageSeconds']} s: "
-                + (check["lastProblem"])
-            )
-
+        yield f"the cluster did not recover within {experiment.recovery_s:g} s after the last fault"
     yield from seen.differences
-    yield from _unexpected_ends(seen)
+    yield from _unexpected_restarts(seen)
+    yield from (seen.workloads or ())[:SHOWN]
 
 
-def objective(name: str, measured: float, limit: float, unit: str = "s") -> Row:
-    met = measured <= limit
+def objective(name: str, measured: float | None, limit: float, unit: str = "s") -> Row:
+    """Return an objective's row. `met` is None if there is no measurement."""
+    met = None if measured is None else measured <= limit
     return {"name": name, "measured": measured, "limit": limit, "unit": unit, "met": met}
 
 
-def _objectives(experiment: Experiment, figures: Row) -> Iterable[tuple[Row, str]]:
-    """Those that it has, each with the words that tell a miss."""
-    for name, what, measured_s, limit_s in (
-        ("longest outage", "no request was answered for",
-         figures["longestOutageSeconds"], experiment.longest_outage_s),
-        ("longest time without a write", "no write was acknowledged for",
-         figures["longestWriteOutageSeconds"], experiment.longest_write_outage_s),
-        ("slowest start of a pod", "a pod was not ready for",
-         figures["slowestPodStartSeconds"], experiment.longest_pod_start_s),
-        ("latency, p99", "99 of 100 requests took up to",
-         round(figures["p99Milliseconds"] / 1000, 4), experiment.p99_latency_s),
+def _objectives(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[tuple[Row, str]]:
+    """Yield the row of each objective, with the reason to report if it is missed."""
+    calls = [call for call in seen.calls if not call.server]
+    has_responses = any(call.outcome == "ok" for call in calls)
+    for name, measured_s, limit_s in (
+        ("longest outage", figures["longestOutageSeconds"] if calls else None,
+         experiment.longest_outage_s),
+        ("longest write outage", figures["longestWriteOutageSeconds"] if calls else None,
+         experiment.longest_write_outage_s),
+        ("slowest pod start", figures["slowestPodStartSeconds"] if seen.lives.starts else None,
+         experiment.longest_pod_start_s),
+        ("p99 latency", round(figures["p99Milliseconds"] / 1000, 4) if has_responses else None,
+         experiment.p99_latency_s),
     ):  # fmt: skip
         if limit_s is not None:
-            yield objective(name, measured_s, limit_s), what
+            yield (
+                objective(name, measured_s, limit_s),
+                f"{name}: {measured_s} s (limit: {limit_s:g} s)",
+            )
 
 
-def _unexpected_ends(seen: Observed) -> Iterable[str]:
-    """Only what a fault ends may end."""
-    broken = {name for f in seen.faults if f["action"] in ENDING for name in f["targets"]}
-    for name in sorted({*seen.restarted} - broken):
-        yield f"{name} has started again, though no fault has ended it"
-    if not any(fault["action"] == "PowerOff" for fault in seen.faults):
-        yield from seen.lives.restarted[:SHOWN]
+def _unexpected_restarts(seen: Observed) -> Iterable[str]:
+    def hit_by(actions: frozenset[str]) -> set[str]:
+        return {name for f in seen.faults if f["action"] in actions for name in f["targets"]}
+
+    for name in sorted({*seen.restarted} - hit_by(ENDING)):
+        yield f"{name} restarted, although no fault stopped it"
+    if not hit_by(frozenset({"PowerOff", "SwitchOffHost"})):
+        excused = {name.rpartition("/")[2] for name in hit_by(ENDING_CONTAINERS)}
+        for name in sorted({*seen.lives.restarted} - excused)[:SHOWN]:
+            yield f"a container of the load's pod {name} restarted, although no fault stopped it"
 
 
-def _undecided(seen: Observed) -> Iterable[str]:
+def _undecided(experiment: Experiment, seen: Observed) -> Iterable[str]:
     yield from seen.doubts()
-    if seen.writes is None:
-        yield "whether writes were lost is not known: the store could not be asked"
+    if experiment.load.clients and seen.writes is None:
+        yield "failed to read the store, so it is unknown whether writes were lost"
     elif seen.workloads is None:
-        yield "whether workloads got what they were promised is not known: the store did not tell"
-    if not any(fault["targets"] for fault in seen.faults):
-        problems = {fault["problem"] for fault in seen.faults} or {"its time was too short"}
-        yield f"no fault was made: {'; '.join(sorted(problems))}"
-    if not any(call.outcome == "ok" and call.verb in WRITES for call in seen.calls):
+        yield "failed to read the store, so it is unknown whether the workloads recovered"
+    if experiment.load.clients and not any(
+        c.outcome == "ok" and c.verb in WRITES for c in seen.calls
+    ):
         yield "no write was acknowledged"
+    yield from [*filter(None, map(evidence.doubt, seen.faults))][:SHOWN]
+    started = {fault["place"] for fault in seen.faults}
+    for fault in experiment.faults:
+        if fault.place not in started and not (seen.interrupted or seen.stopped):
+            yield f"{fault.place} ({fault.action}) did not start before the run ended"
+    for check in seen.checks:
+        if not check["heldBefore"] or not check["answers"]:
+            yield f"check {check['name']} was not probed before and during the run"
 
 
 def _figures(seen: Observed) -> Row:
@@ -174,14 +224,14 @@ def _figures(seen: Observed) -> Row:
 
 
 def _lost(seen: Observed) -> list[Call]:
-    """A store that has lost a write gives its revision to another one."""
+    """Compare whole writes: a store that has lost one gives its revision to another."""
     written = {*(seen.writes or ())}
     acknowledged = (c for c in seen.calls if c.outcome == "ok" and c.verb in WRITES - {"delete"})
     return [c for c in acknowledged if Write(c.revision, c.name, c.value) not in written]
 
 
 def _longest_outage_s(calls: Sequence[Call], seen: Observed) -> float:
-    """Between answers, of all clients together."""
+    """Return the longest time in which no client got a response."""
     answered = sorted(call.returned_s for call in calls if call.outcome in ("ok", "refused"))
     moments = [seen.begun_s, *answered, max(seen.ended_s, seen.begun_s)]
     return max((b - a for a, b in pairwise(moments)), default=0.0)
@@ -192,7 +242,7 @@ def percentile(ordered: Sequence[float], percent: int) -> float:
 
 
 def timeline(seen: Observed) -> list[Row]:
-    """One row a second: answers, failures and the 99th percentile of latencies."""
+    """Return the responses, failures and p99 latency of each second."""
     rows: list[tuple[list[float], list[int]]] = [
         ([], [0]) for _ in range(int(seen.ended_s - seen.begun_s) + 1)
     ]

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Collection, Iterator
 from itertools import groupby
 
 from cluster.chaos.followed import Followed
 from cluster.chaos.pod_lives import PodLives
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
 from cluster.verify import quiet
-from cluster.verify.history import History
+from cluster.verify.history import History, is_ready
 from cluster.verify.workloads import Workloads
 from raftstore.client import StoreClient
 from raftstore.types import KeyValue, WatchBatch
@@ -35,15 +37,17 @@ class _Anyone(set[str]):
 class WorkloadChecks:
     """By the store's own revisions, from `start` on."""
 
-    def __init__(self, client: StoreClient) -> None:
+    def __init__(self, client: StoreClient, load_namespace: str = "") -> None:
         self._client = client
         self._followed = Followed(client, ROOT, self._note)
         self._history = History(blamed=_Anyone())
         self._checks = Workloads(self._history, removed=_Anyone())
         self._checks.ownership.asked_s = BUSY_S
         self._unsettled_before: set[str] = set()
+        self._ownerless: dict[str, Object] = {}
+        """The pods without a controller that were ready at the start, by UID."""
         self.broken: list[str] = []
-        self.lives = PodLives()
+        self.lives = PodLives(load_namespace)
 
     async def start(self) -> None:
         """Raises StoreError."""
@@ -51,6 +55,8 @@ class WorkloadChecks:
         async for page in self._stored(revision):
             self._history.load(page, time.monotonic())
         self._checks.jobs.older.update(self._history.by_uid)
+        ownerless = (p for p in self._history.kinds("Pod") if not meta.controller_of(p))
+        self._ownerless = {pod["metadata"]["uid"]: pod for pod in ownerless if is_ready(pod)}
         self._unsettled_before = {key for key, _ in quiet.problems(self._history)}
         self._followed.start(revision)
 
@@ -76,12 +82,29 @@ class WorkloadChecks:
             if key not in self._unsettled_before and not key.startswith(ENDLESS):
                 yield f"{key}: {problem}"
 
+    def unready(self, uids: Collection[str]) -> Iterator[str]:
+        """Describe those of the pods that have no controller and are no longer ready."""
+        for uid in sorted(self._ownerless.keys() & uids):
+            pod = self._history.alive(uid)
+            if pod and not is_ready(pod) and pod["status"].get("phase") != "Succeeded":
+                yield f"{_key(pod)}: is no longer ready"
+
+    def lost(self, uids: Collection[str]) -> Iterator[str]:
+        """Describe those of the pods that have no controller, are gone and were not recreated."""
+        for uid in sorted(self._ownerless.keys() & uids):
+            if (key := _key(self._ownerless[uid])) not in self._history.objects:
+                yield f"{key}: was deleted, and has no controller that would replace it"
+
     async def complete(self) -> None:
         """Until everything that was written before is checked. Raises StoreError."""
         await self._followed.complete()
 
     async def stop(self) -> None:
         await self._followed.stop()
+
+
+def _key(pod: Object) -> str:
+    return f"pods/{meta.namespace(pod)}/{meta.name(pod)}"
 
 
 def _is_checked(entry: KeyValue) -> bool:

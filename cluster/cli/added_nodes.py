@@ -1,4 +1,4 @@
-"""Nodes that came with their machines while a cluster ran: they belong to it from then on."""
+"""Keeps the actors that were added to a running cluster: nodes and the experiment controller."""
 
 from __future__ import annotations
 
@@ -6,13 +6,20 @@ from actors import added
 from actors.component import ActorSpec
 from actors.placement import Machine
 from cluster import compose
+from cluster.compose.adding import EXPERIMENT_CONTROLLER, experiment_controller
 
 
 def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Their actors, for a cluster that starts again. Others are in the plan by now, or gone."""
+    """Update the added actors for a cluster that starts again. Drop those that the plan has."""
     planned = {actor.name for actor in plan.actors}
     nodes = [s for s in added.read(cluster.folder) if s.kind == "node" and s.name not in planned]
+    controllers = [
+        spec for spec in added.read(cluster.folder) if spec.kind == EXPERIMENT_CONTROLLER
+    ]
     added.forget(cluster.folder)
+    for spec in controllers:
+        allow_commands = spec.components[0].config["allow_commands"]
+        added.keep(cluster.folder, experiment_controller(cluster, allow_commands=allow_commands))
     if not cluster.each_machine:
         return
     growth = compose.Growth(cluster, plan.layout.api_servers)

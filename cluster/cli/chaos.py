@@ -1,4 +1,4 @@
-"""`raykube chaos`: options and help; what the verbs do is in `chaos_commands`, imported late."""
+"""`raykube chaos`: options and help. The implementation, `chaos_commands`, is imported late."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import NAME, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond
+from cluster.cli.options import JUNIT, NAME, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -17,7 +17,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def chaos() -> None:
-    """Break a running cluster on purpose, and check what it promises.
+    """Inject faults into a cluster and its pods, and check what survives.
 
     \b
     raykube chaos run store-leader-killed
@@ -30,13 +30,18 @@ def chaos() -> None:
 @click.option("--duration", metavar="DURATION", help="Instead of the experiment's own: 90s, 10m.")
 @click.option("--writes", type=PerSecond(), help="Acknowledged writes of the load: 50/s.")
 @click.option("--seed", type=int, help="Choose the same targets as a run before.")
+@click.option("--dry-run", is_flag=True, help="Show the targets of each fault; inject nothing.")
+@click.option("--baseline", is_flag=True, help="Run the load and the checks without the faults.")
+@click.option("--repeat", type=click.IntRange(1, 1000), default=1, metavar="N",
+              help="Run N times, with consecutive seeds. All runs must pass.")  # fmt: skip
 @REPORT
+@JUNIT
 @TEXT_OUTPUT
 def run(**options: Any) -> None:
-    """Run EXPERIMENT: a YAML file, or a name of `raykube chaos list`.
+    """Run EXPERIMENT: a YAML file, or a name from `raykube chaos list`.
 
-    Requests go on meanwhile, and every answer is checked. The exit code is 1 unless it passed.
-    Faults end by themselves, also if this command is killed.
+    The run passes if every check held before the faults and holds after them, and every fault had
+    an observed effect. Otherwise the exit code is 1. Faults expire even if this command is killed.
     """
     _run("run", **options)
 
@@ -47,8 +52,9 @@ def run(**options: Any) -> None:
 def simulate(**options: Any) -> None:
     """Run EXPERIMENT on a simulated cluster, once for each seed; no cluster is needed.
 
-    Its faults hit real components on simulated machines, links and disks. A minute takes about 10
-    s. The same seed does the very same again. The exit code is 1 if a promise was broken.
+    The faults hit real components on simulated hosts, links and disks. A minute takes about 10 s,
+    and a seed replays exactly. Checks and objectives cannot be simulated, so an experiment that has
+    any is Undecided at best. The exit code is 1 unless every seed passed.
     """
     _run("simulate", **options)
 
@@ -70,7 +76,9 @@ def show(**options: Any) -> None:
 @chaos.command("serve", epilog=EXIT_CODES)
 @NAME
 def serve(**options: Any) -> None:
-    """Run the experiments that are applied by kubectl, until Ctrl-C.
+    """Run the experiments that are applied with kubectl, until Ctrl-C.
+
+    Checks may run commands and Python as your user. `raykube chaos enable` needs no terminal.
 
     \b
     raykube chaos show store-leader-killed | kubectl apply -f -
@@ -79,10 +87,27 @@ def serve(**options: Any) -> None:
     _run("serve", **options)
 
 
+@chaos.command("enable", epilog=EXIT_CODES)
+@NAME
+@click.option("--allow-commands", is_flag=True,
+              help="Allow checks that run commands or Python. Anyone who can create an Experiment "
+              "can then run code on the host, as the cluster's user.")  # fmt: skip
+def enable(**options: Any) -> None:
+    """Start the controller that runs the experiments that are applied with kubectl."""
+    _run("enable", **options)
+
+
+@chaos.command("disable", epilog=EXIT_CODES)
+@NAME
+def disable(**options: Any) -> None:
+    """Stop the experiment controller, and end its running experiments."""
+    _run("disable", **options)
+
+
 @chaos.command("stop", epilog=EXIT_CODES)
 @NAME
 def stop(**options: Any) -> None:
-    """End the running experiment and its faults."""
+    """End running experiments, and remove the faults and objects of runs that were killed."""
     _run("stop", **options)
 
 
@@ -100,7 +125,7 @@ def report(**options: Any) -> None:
 @click.argument("other")
 @REPORT
 def compare(**options: Any) -> None:
-    """Put the figures of two runs side by side.
+    """Compare the measurements of two runs.
 
     ONE and OTHER are runs of `raykube chaos report`, or files that `raykube chaos run` or `raykube
     stress` have written with -o json.

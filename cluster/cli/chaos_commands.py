@@ -1,10 +1,9 @@
-"""What `raykube chaos` does: experiments from files or the catalogue, their runs and reports."""
+"""Implements `raykube chaos`: runs experiments, and lists and compares their results."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import json
 import os
 import random
@@ -12,75 +11,173 @@ import shlex
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from datetime import datetime
+import time
+from collections.abc import Awaitable, Iterator
+from dataclasses import replace
 from functools import partial
-from importlib import metadata, resources
+from importlib import resources
 from pathlib import Path
+from typing import TypeVar
 
 import click
 
-from cluster.chaos import comparison, served, verdict
+from actors import control
+from actors.errors import ActorError
+from cluster.chaos import comparison, controller, evidence, execution, runs, summaries, verdict
 from cluster.chaos import experiment as experiments
 from cluster.chaos import report as reports
-from cluster.chaos.runner import NOT_RUN, Runner, Tell
+from cluster.chaos.runner import Runner
+from cluster.chaos.runs import REPORT, RESULT
 from cluster.chaos.verdict import PASSED, Row
-from cluster.cli import clusters, state, store_client
+from cluster.cli import clusters, state
 from cluster.cli import experiment_files as files
-from cluster.cli.errors import FAILED, STOPPED, USAGE, CommandError
+from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
+from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.machinery import config_files
-from cluster.machinery.codec import yaml_codec
 
-FOLDER, RESULT, REPORT = "experiments", "result.json", "report.html"
+T = TypeVar("T")
+POLL_S = 0.2
+STOP_TIMEOUT_S, ENABLE_TIMEOUT_S = 600.0, 120.0
 
 
 def run(
     name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
-    report: str | None, output: str,
+    report: str | None, junit: str | None, output: str, dry_run: bool, baseline: bool, repeat: int,
 ) -> None:  # fmt: skip
-    """Raises CommandError unless it passed."""
-    cluster = _running(name)
-    file = files.find(experiment)
-    found, text = files.read(file, duration, writes), file.read_bytes()
-    chosen = next(
+    """Raises CommandError unless every run passed."""
+    cluster, file = _running(name), files.find(experiment)
+    found = files.read(file, duration, writes)
+    found = replace(found, faults=()) if baseline else found
+    _warn_about_services(cluster, found)
+    if dry_run:
+        _preview(cluster, found, output)
+        return
+    first = next(
         s for s in (seed, found.seed, random.randrange(experiments.SEEDS)) if s is not None
     )
-    again = _again(experiment, duration, writes, chosen)
-    with _only_one(cluster):
-        result, folder = asyncio.run(_perform(cluster, found, chosen, text, again, _say))
+    command = ["raykube", "chaos", "run", experiment, *(["--baseline"] * baseline)]
+    command += ["--writes", f"{writes:g}/s"] if writes else []
+    command += ["--duration", duration] if duration else []
+    results: list[Row] = []
+    with _turn(cluster):
+        for each in range(first, first + repeat):
+            again = shlex.join([*command, "--seed", str(each)])
+            request = execution.Request(found, each, file.read_bytes(), again)
+            results.append(result := _until_stopped(_perform(cluster, request)))
+            if output == "text":
+                click.echo(lines([*summaries.rows(result)]))
+            click.echo(f"report: {cluster.path(runs.DIRECTORY, result['run'], REPORT)}", err=True)
+            if result["interrupted"]:
+                break
+    _conclude(results, repeat, output, report, junit)
+
+
+def _warn_about_services(cluster: ClusterSpec, found: experiments.Experiment) -> None:
+    for fault in found.faults:
+        is_filtered = fault.target.of_pods and (fault.to or "ports" in fault.settings)
+        if is_filtered and cluster.proxy_mode not in ("nftables", "iptables"):
+            text = f"in the proxy mode {cluster.proxy_mode}, `to` and `ports` miss Service traffic"
+            click.echo(f"warning: {fault.place}: {text}", err=True)
+
+
+def _conclude(
+    results: list[Row], repeat: int, output: str, report: str | None, junit: str | None
+) -> None:
+    overall = verdict.worst(result["verdict"] for result in results)
+    worst = next(result for result in results if result["verdict"] == overall)
+    passed = sum(result["verdict"] == PASSED for result in results)
     if report:
-        Path(report).write_text(reports.page(result), encoding="utf-8")
-    click.echo(json.dumps(result, indent=2) if output == "json" else _told(result))
-    click.echo(f"report: {report or folder / REPORT}", err=True)
-    if result["verdict"] != PASSED:
-        raise CommandError(f"{found.name}: {result['verdict'].lower()}", code=FAILED)
+        Path(report).write_text(reports.page(worst), encoding="utf-8")
+    if junit:
+        Path(junit).write_bytes(summaries.junit(results))
+    if output == "json":
+        shown = worst if repeat == 1 else {"verdict": overall, "passed": passed, "runs": results}
+        click.echo(json.dumps(shown, indent=2))
+    elif repeat > 1:
+        click.echo(f"{passed} of {repeat} runs passed")
+    if overall != PASSED:
+        hint = f"to repeat that run: {worst['command']}" if repeat > 1 else ""
+        raise CommandError(f"{worst['experiment']}: {overall.lower()}", hint=hint, code=FAILED)
+
+
+async def _perform(cluster: ClusterSpec, request: execution.Request) -> Row:
+    progress = Progress()
+    with progress.step(f"{request.experiment.name} on {cluster.name}, seed {request.seed}"):
+        display = partial(_display, progress)
+        return await execution.perform(cluster.folder, request, progress.say, display)
+
+
+async def _display(progress: Progress, runner: Runner) -> None:
+    """Show the phase of the run and the state of its checks, failing checks first."""
+    while True:
+        histories = [monitor.history for monitor in runner.monitors]
+        failing = [history.check.name for history in histories if history.ongoing]
+        checks = f", {len(histories) - len(failing)}/{len(histories)} checks hold" * bool(histories)
+        progress.detail(runner.phase + checks + f", failing: {', '.join(failing)}" * bool(failing))
+        await asyncio.sleep(POLL_S)
+
+
+def _until_stopped(work: Awaitable[T]) -> T:
+    """Run `work`, and cancel it on Ctrl-C and SIGTERM. Raises KeyboardInterrupt if that ends it."""
+
+    async def main() -> T:
+        task = asyncio.current_task()
+        assert task is not None
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+                asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        return await work
+
+    try:
+        return asyncio.run(main())
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
+
+
+def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -> None:
+    """Raises CommandError if a fault has no target now or cannot work."""
+    previews = asyncio.run(execution.preview(cluster.folder, found))
+    rows = [("FAULT", "ACTION", "STARTS", "FOR", "TARGETS")]
+    for fault, preview in zip(found.faults, previews, strict=True):
+        times = len(experiments.moments(fault, found.duration_s))
+        starts = f"{fault.after_s:g}s" + f", {times} times" * (times > 1)
+        chosen = f"{preview['chosen']} of: {evidence.listed(preview['candidates'], 10)}"
+        lasts = f"{fault.for_s:g}s" if fault.for_s else "-"
+        rows.append((fault.place, fault.action, starts, lasts, preview["problem"] or chosen))
+    click.echo(json.dumps(previews, indent=2) if output == "json" else lines(rows))
+    if count := sum(bool(preview["problem"]) for preview in previews):
+        raise CommandError(
+            f"{found.name}: {count} of {len(previews)} faults cannot be injected now"
+        )
 
 
 def simulate(experiment: str, seeds: str) -> None:
     """Raises CommandError unless all seeds passed."""
-    failed = None
-    environment = os.environ | {"PYTHONHASHSEED": "0"}  # or a seed could not be repeated
-    with resources.as_file(files.find(experiment)) as file:
-        command = [sys.executable, "-m", "cluster.simulation", "experiment", str(file)]
+    file = files.find(experiment)
+    if ignored := experiments.not_simulated(files.read(file)):
+        click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)
+    summary = None
+    environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
+    with resources.as_file(file) as path:
+        command = [sys.executable, "-m", "cluster.simulation", "experiment", str(path)]
         with subprocess.Popen(
             [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
         ) as process:
             for line in map(json.loads, process.stdout or ()):
-                failed = line.get("failed")
-                if failed is None:
-                    click.echo(_simulated(line))
-    if failed is None:
+                if "failed" in line:
+                    summary = line
+                else:
+                    decision = verdict.decide(line["violations"], line["undecided"])
+                    reasons = "; ".join(decision["reasons"])
+                    click.echo(
+                        f"seed {line['seed']}: {decision['verdict']}: {reasons}".rstrip(": ")
+                    )
+    if summary is None:
         raise CommandError(f"{experiment} was not simulated to the end", code=USAGE)
-    if failed:
-        raise CommandError(f"{experiment}: {failed} seeds failed", code=FAILED)
-
-
-def _simulated(seed: Row) -> str:
-    broken = "; ".join(seed["violations"])
-    result = f"{verdict.FAILED}: {broken}" if broken else PASSED
-    return f"seed {seed['seed']}: {result}"
+    if summary["failed"]:
+        raise CommandError(f"{experiment}: {summary['failed']} seeds did not pass", code=FAILED)
 
 
 def _running(name: str) -> ClusterSpec:
@@ -91,117 +188,59 @@ def _running(name: str) -> ClusterSpec:
     return cluster
 
 
-def _say(line: str) -> None:
-    click.echo(line, err=True)
-
-
-async def _perform(
-    cluster: ClusterSpec, found: experiments.Experiment, seed: int, text: bytes, again: str,
-    tell: Tell,
-) -> tuple[Row, Path]:  # fmt: skip
-    """The result, and the folder where it is kept. Raises CommandError."""
-    started = datetime.now()
-    endpoints = [place.client for place in store_client.places(cluster).values()]
-    click.echo(f"{found.name} on {cluster.name}, seed {seed}", err=True)
-    runner = Runner(cluster.folder, found, seed, tell)
-    try:
-        found_out = await runner.run(endpoints, store_client.files(cluster))
-    except NOT_RUN as error:
-        hint = f"see `raykube status --name {cluster.name}`"
-        raise CommandError(f"{found.name} was not run: {error}", hint=hint) from error
-    result = found_out | {
-        "experiment": found.name, "description": found.description, "cluster": cluster.name,
-        "seed": seed, "started": f"{started:%Y-%m-%d %H:%M:%S}", "command": again,
-        "version": f"raykube {metadata.version('raykube')}",
-    }  # fmt: skip
-    return result, _keep(cluster, f"{started:%Y%m%d-%H%M%S}-{found.name}", text, result)
-
-
-def _again(experiment: str, duration: str | None, writes: float | None, seed: int) -> str:
-    words = ["raykube", "chaos", "run", experiment, "--seed", str(seed)]
-    words += ["--writes", f"{writes:g}/s"] if writes else []
-    return shlex.join(words + (["--duration", duration] if duration else []))
-
-
-def _told(result: Row) -> str:
-    figures = result["figures"]
-    lost, whole_s = figures["lostWrites"], figures["wholeAgainAfterSeconds"]
-    rows = [
-        ("verdict", result["verdict"]),
-        *(("", reason) for reason in result["reasons"]),
-        ("writes acknowledged", figures["acknowledgedWrites"]),
-        ("  each second", figures["writesPerSecond"]),
-        ("  of them lost", "not known" if lost is None else lost),
-        ("  outcome unknown", figures["unknownWrites"]),
-        ("wrong answers", result["wrongAnswers"]),
-        ("longest outage", f"{figures['longestOutageSeconds']} s"),
-        ("latency p50, p99", f"{figures['p50Milliseconds']} ms, {figures['p99Milliseconds']} ms"),
-        ("whole again after", "not known" if whole_s is None else f"{whole_s} s"),
-    ]
-    return lines([tuple(map(str, row)) for row in rows])
-
-
 # ---- runs of a cluster
 
 
 @contextlib.contextmanager
-def _only_one(cluster: ClusterSpec) -> Iterator[None]:
-    """Two would blame each other's faults on the cluster."""
-    path = Path(cluster.path(FOLDER))
-    path.mkdir(mode=0o700, exist_ok=True)
-    with (path / "running").open("a+", encoding="utf-8") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            hint = "`raykube chaos stop` ends it"
-            raise CommandError("an experiment is running on this cluster", hint=hint) from None
-        # Shells start what runs in the background with SIGINT ignored, by which `stop` ends it.
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        file.truncate(0)
-        file.write(str(os.getpid()))
-        file.flush()
-        yield
+def _turn(cluster: ClusterSpec) -> Iterator[None]:
+    try:
+        with runs.turn(cluster.folder):
+            yield
+    except runs.Busy as error:
+        raise CommandError(str(error), hint="`raykube chaos stop` ends it") from None
 
 
 def stop(name: str) -> None:
-    """Raises CommandError if none runs."""
-    path = Path(clusters.load(name).path(FOLDER, "running"))
-    with contextlib.suppress(FileNotFoundError), path.open(encoding="utf-8") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            os.kill(int(file.read()), signal.SIGINT)
-            click.echo("stopping: the command that runs it tells the result")
-            return
-    raise CommandError(f"no experiment is running on {name}")
-
-
-def _keep(cluster: ClusterSpec, run_name: str, text: bytes, result: Row) -> Path:
-    folder = Path(cluster.path(FOLDER, run_name))
-    folder.mkdir(mode=0o700)
-    (folder / "experiment.yaml").write_bytes(text)
-    (folder / RESULT).write_text(json.dumps(result), encoding="utf-8")
-    (folder / REPORT).write_text(reports.page(result), encoding="utf-8")
-    return folder
+    """End all runs, and remove the faults and objects of dead ones. Raises CommandError."""
+    if not (unfinished := runs.unfinished(clusters.load(name).folder)):
+        raise CommandError(f"no experiment is running on {name}")
+    cluster = _running(name)
+    for each in unfinished:
+        each.request_stop()
+        click.echo(f"stopping {each.name}")
+    deadline_s = time.monotonic() + STOP_TIMEOUT_S
+    while any(each.is_alive() for each in unfinished):
+        if time.monotonic() > deadline_s:
+            hint = "kill its process, then run `raykube chaos stop` again"
+            raise CommandError(f"a run did not end within {STOP_TIMEOUT_S:g} s", hint=hint)
+        time.sleep(POLL_S)
+    asyncio.run(execution.recover(cluster.folder))
+    for each in unfinished:
+        result = json.loads((each.directory / RESULT).read_bytes())
+        click.echo("\nwarning: ".join([f"{each.name}: {result['verdict']}", *result["warnings"]]))
 
 
 def list_runs(name: str, output: str) -> None:
-    paths = sorted(Path(clusters.load(name).path(FOLDER)).glob(f"*/{RESULT}"))
+    paths = sorted(Path(clusters.load(name).path(runs.DIRECTORY)).glob(f"*/{RESULT}"))
     found = {path: json.loads(path.read_text(encoding="utf-8")) for path in paths}
     if output == "json":
         click.echo(json.dumps([*found.values()], indent=2))
         return
     columns = ("RUN", "EXPERIMENT", "VERDICT", "LOST", "REPORT")
     rows = (
-        (path.parent.name, r["experiment"], r["verdict"], str(r["figures"]["lostWrites"]),
+        (path.parent.name, r["experiment"], r["verdict"], _count(r["figures"]["lostWrites"]),
          str(path.with_name(REPORT)))
         for path, r in found.items()
     )  # fmt: skip
     click.echo(lines([columns, *rows]))
 
 
+def _count(value: int | None) -> str:
+    return "-" if value is None else str(value)
+
+
 def compare(name: str, one: str, other: str, report: str | None) -> None:
-    """Raises CommandError for a result that there is not."""
+    """Raises CommandError if a result does not exist."""
     results = [_result(name, run) for run in (one, other)]
     click.echo(lines(comparison.table(*results)))
     if report:
@@ -216,10 +255,10 @@ def _write_comparison(file: Path, one: Row, other: Row) -> None:
 
 
 def _result(name: str, run: str) -> Row:
-    """Of a file, or of a run on the cluster, by the name of its folder."""
+    """Read a result from a file, or from the run of that name on the cluster."""
     path = Path(run)
     if not path.is_file():
-        path = Path(clusters.load(name).path(FOLDER, run, RESULT))
+        path = Path(clusters.load(name).path(runs.DIRECTORY, run, RESULT))
     try:
         result: Row = json.loads(config_files.text(path.read_bytes(), run))
         if not result.keys() >= {"started", "verdict", "figures"}:
@@ -234,30 +273,43 @@ def _result(name: str, run: str) -> Row:
 
 
 def serve(name: str) -> None:
-    """Until interrupted."""
+    """Run applied experiments until interrupted. The cluster's own controller waits meanwhile."""
     cluster = _running(name)
-    _say("waiting for experiments: kubectl apply -f EXPERIMENT.yaml")
-    with _only_one(cluster), contextlib.suppress(KeyboardInterrupt):
-        while True:
-            asyncio.run(served.run_next(cluster.path("kubeconfig"), partial(_applied, cluster)))
+    click.echo("waiting for experiments: kubectl apply -f EXPERIMENT.yaml", err=True)
+    with contextlib.suppress(KeyboardInterrupt):
+        _until_stopped(controller.serve(cluster.folder, partial(click.echo, err=True)))
 
 
-async def _applied(cluster: ClusterSpec, obj: Row, seed: int, tell: Tell) -> Row:
-    """See `served.Perform`."""
+def enable(name: str, allow_commands: bool) -> None:
+    """Start the experiment controller, or restart it with other options. Raises CommandError."""
+    start_controller(_running(name), allow_commands)
+    click.echo("Applied experiments now run: kubectl apply -f EXPERIMENT.yaml")
 
-    def tell_both(line: str) -> None:
-        _say(line)
-        tell(line)
 
-    found, text = experiments.read(obj), yaml_codec.encode(obj)
-    again = f"kubectl apply -f {found.name}.yaml"
+def start_controller(cluster: ClusterSpec, allow_commands: bool) -> None:
+    """Wait until the controller is ready. Raises CommandError."""
     try:
-        result, folder = await _perform(cluster, found, seed, text, again, tell_both)
-    except CommandError as error:
-        _say(str(error))
-        return verdict.decide([], [str(error)])
-    _say(f"{found.name}: {result['verdict'].lower()}, {folder / REPORT}")
-    return result
+        controller.start(cluster, allow_commands=allow_commands)
+    except ActorError as error:
+        raise CommandError(f"failed to start the experiment controller: {error}") from error
+    deadline_s = time.monotonic() + ENABLE_TIMEOUT_S
+    while not (entry := controller.state(cluster.folder)).get("ready"):
+        if time.monotonic() > deadline_s:
+            text = f"the experiment controller is not ready: {entry.get('detail')}"
+            raise CommandError(text, hint=f"see `raykube logs {controller.NAME}`", code=NOT_READY)
+        time.sleep(POLL_S)
+
+
+def disable(name: str) -> None:
+    """Stop the experiment controller. Experiment objects and their results stay."""
+    cluster = _running(name)
+    if not controller.state(cluster.folder):
+        raise CommandError(f"the experiment controller is not enabled on {name}")
+    try:
+        control.call(cluster.folder, {"verb": "remove", "name": controller.NAME}, timeout_s=120)
+    except ActorError as error:
+        raise CommandError(f"failed to stop the experiment controller: {error}") from error
+    asyncio.run(execution.recover(cluster.folder))
 
 
 # ---- the catalogue

@@ -34,11 +34,12 @@ def read(
     file: Traversable, duration: str | None = None, writes: float | None = None
 ) -> experiments.Experiment:
     """`duration` and `writes` a second replace its own. Raises CommandError."""
+    directory = os.path.dirname(os.path.abspath(str(file)))
 
     def use(document: Object) -> experiments.Experiment:
         if isinstance(spec := document.get("spec"), dict):
             _override(spec, duration, writes)
-        return experiments.read(document)
+        return experiments.read(document, directory)
 
     try:
         return config_files.read(file.read_bytes(), str(file), use)

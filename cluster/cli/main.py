@@ -86,6 +86,9 @@ def cli() -> None:
               help="Serve metrics.k8s.io, for kubectl top and autoscaling.")  # fmt: skip
 @click.option("--ingress/--no-ingress", default=True, show_default=True,
               help="Serve Ingresses and Gateways of the class raykube, by HAProxy.")  # fmt: skip
+@click.option("--chaos", is_flag=True,
+              help="Run the experiments that are applied with kubectl, as after `raykube chaos "
+              "enable`.")  # fmt: skip
 @click.option("--runtime", type=click.Choice(["process", "cri", "docker"]), default="process",
               show_default=True, help="What runs the containers of nodes: raykube itself, or a "
               "container manager (containerd, CRI-O), or Docker.")  # fmt: skip

@@ -108,6 +108,13 @@ REPORT = click.option(
     callback=_in_a_folder,
     help="Write the result there, as one HTML page.",
 )
+JUNIT = click.option(
+    "--junit",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, writable=True),
+    callback=_in_a_folder,
+    help="Write the result there, as JUnit XML.",
+)
 WAIT = click.option(
     "--wait",
     type=Seconds(),

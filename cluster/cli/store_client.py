@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
-from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from actors.seams import system_seams
 from cluster import compose
 from cluster.cli.errors import CommandError
+from cluster.compose import store_access
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError, UnknownOutcome
 
@@ -30,29 +29,10 @@ def run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]
 
 
 async def _run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
-    client = StoreClient(
-        [place.client for place in places(cluster).values()], files(cluster), TIMEOUT_S
-    )
+    addresses = [*store_access.client_addresses(cluster.folder).values()]
+    client = StoreClient(addresses, store_access.certificates(cluster.folder), TIMEOUT_S)
     await client.start(system_seams())
     try:
         return await work(client)
     finally:
         await client.stop()
-
-
-class Place(NamedTuple):
-    """Where a member stands: its addresses for the others and for clients."""
-
-    peer: str
-    client: str
-
-
-def places(cluster: compose.ClusterSpec) -> dict[str, Place]:
-    """The members by name, as `up` laid them out."""
-    saved = json.loads(Path(cluster.path("store-members")).read_text(encoding="utf-8"))
-    return {name: Place(*addresses) for name, addresses in saved.items()}
-
-
-def files(cluster: compose.ClusterSpec) -> dict[str, str]:
-    names = {"ca": "ca.crt", "cert": "store-client.crt", "key": "store-client.key"}
-    return {name: cluster.path("pki", file_name) for name, file_name in names.items()}

@@ -23,7 +23,8 @@ from cluster import compose
 from cluster.cli import clusters, store_client, store_moving
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.progress import Progress
-from cluster.cli.store_client import Place
+from cluster.compose import store_access
+from cluster.compose.store_access import Place
 from raftstore.client import StoreClient
 from raftstore.errors import (
     LearnerNotReady,
@@ -46,7 +47,7 @@ Configure = Callable[[dict[str, Any]], None]
 def replace_member(name: str, member: str, wait: float) -> None:
     """Raises CommandError."""
     cluster = clusters.load(name)
-    places = store_client.places(cluster)
+    places = store_access.places(cluster.folder)
     if member not in places:
         known = ", ".join(places)
         raise CommandError(f"the store has no member named {member}", hint=f"there are: {known}")
@@ -56,7 +57,7 @@ def replace_member(name: str, member: str, wait: float) -> None:
         store_client.run(cluster, _check_majority)
         with progress.step(f"Looking for another machine for {member}"):
             moved = store_moving.move(cluster, member)
-        places = store_client.places(cluster)
+        places = store_access.places(cluster.folder)
         progress.say(f"   its address is now {places[member].peer}")
 
     def configure(settings: dict[str, Any]) -> None:

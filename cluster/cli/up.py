@@ -48,6 +48,7 @@ def run(name: str, given: Collection[str], **options: Any) -> None:
         former = starting.ray_address_of(clusters.load(name))
         options["ray_address"] = options["ray_address"] or former
         start.again(name, given, _settings(options), options)
+        _enable_chaos(name, options)
         return
     kubeconfig.check(Path(options["kubeconfig"] or kubeconfig.default_path()))
     if (made := _namespaces(options)) is not None:
@@ -69,6 +70,7 @@ def run(name: str, given: Collection[str], **options: Any) -> None:
             starting.wait_ready(cluster, deadline, progress)
         if options["simulated_nodes"]:
             _simulate(cluster, options["simulated_nodes"], progress)
+        _enable_chaos(name, options)
     except BaseException as error:
         _undo(cluster, error, options["retain"], progress)
         if isinstance(error, ActorError):
@@ -171,6 +173,15 @@ def _groups(given: Sequence[str]) -> list[str]:
     if len(given) > compose.MAX_GROUPS:
         raise CommandError(f"at most {compose.MAX_GROUPS} groups of controllers", code=USAGE)
     return list(given)
+
+
+def _enable_chaos(name: str, options: Mapping[str, Any]) -> None:
+    if options["chaos"]:
+        from cluster.chaos import controller
+        from cluster.cli import chaos_commands
+
+        if not controller.state((cluster := clusters.load(name)).folder):
+            chaos_commands.start_controller(cluster, allow_commands=False)
 
 
 def _simulate(cluster: compose.ClusterSpec, count: int, progress: Progress) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from actors.component import ActorSpec
+from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from cluster.compose.actor_spec_builder import ActorSpecBuilder
 from cluster.compose.cluster_spec import ClusterSpec
@@ -15,6 +15,18 @@ from cluster.compose.keys import Keys, new_front_proxy
 from cluster.compose.layout import Instance, Layout, fleet_address, usual_ports, with_ports
 from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.pki import Authority, KeyPair
+
+EXPERIMENT_CONTROLLER = "experiment-controller"
+
+
+def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> ActorSpec:
+    """Return the actor that runs applied experiments. It needs the supervisor's directory."""
+    config = {"folder": cluster.folder, "allow_commands": allow_commands}
+    component = ComponentSpec("cluster.chaos.controller:ExperimentController", config)
+    name = EXPERIMENT_CONTROLLER
+    return ActorSpec(
+        name, name, (component,), cluster.home, (), cluster.path("logs", f"{name}.log")
+    )
 
 
 def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority) -> ActorSpec:

@@ -177,7 +177,8 @@ def _tell_found(name: str, report: Report | None) -> bool:
 
 def _tell(report: Report, verbose: bool) -> bool:
     line = {
-        "seed": report.seed, "violations": report.violations, "revisions": report.revisions,
+        "seed": report.seed, "violations": report.violations, "undecided": report.undecided,
+        "revisions": report.revisions,
         "faults": len(report.faults), "actions": len(report.actions),
         "settled_s": round(report.settled_s, 1), "trace": report.trace_hash,
         "replay": report.replay,
@@ -185,7 +186,7 @@ def _tell(report: Report, verbose: bool) -> bool:
     click.echo(json.dumps(line))
     if verbose:
         click.echo("\n".join([*map(str, report.faults), *report.actions]))
-    return bool(report.violations)
+    return bool(report.violations or report.undecided)
 
 
 if __name__ == "__main__":

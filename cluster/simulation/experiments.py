@@ -1,4 +1,4 @@
-"""Experiments of `raykube chaos` on a simulated cluster: the same files, by the same rules."""
+"""Runs the experiments of `raykube chaos` on a simulated cluster."""
 
 from __future__ import annotations
 
@@ -7,11 +7,14 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import Any
 
 from actors.errors import ActorError
-from actors.injection import Injection
+from actors.injection import Evidence, Injection
+from actors.injection.inject import EVIDENCE
 from actors.seams.randomness import seeded_randomness
-from cluster.chaos import targets
+from actors.simulation.machine import Machine
+from cluster.chaos import evidence, targets
 from cluster.chaos.actions import Actions
-from cluster.chaos.experiment import Experiment, moments
+from cluster.chaos.evidence import Occurrence
+from cluster.chaos.experiment import Experiment, moments, not_simulated
 from cluster.chaos.experiment import Fault as Planned
 from cluster.chaos.targets import Picture
 from cluster.client import Client
@@ -31,6 +34,7 @@ CONTROLLERS = "system:serviceaccount:kube-system:"
 DISK = {"full": "disk_full", "torn": "torn_power", "flipped_bits": "bit_flip"}
 """Faults of disks, and what they are in simulations of the store."""
 RESTART_S = 0.5
+SAMPLES = 4
 ACTIONS = (
     "Kill", "Restart", "PowerOff", "Pause", "Partition", "Network", "Disk", "Clock", "API",
     "DeletePod", "EvictPod", "Drain",
@@ -38,13 +42,15 @@ ACTIONS = (
 
 
 def refusals(experiment: Experiment) -> Iterator[str]:
-    """What of it cannot be simulated."""
+    """Yield the reasons why the experiment's faults cannot be simulated."""
     for number, fault in enumerate(experiment.faults):
         where, settings = f"spec.faults[{number}]", fault.settings
         if fault.action not in ACTIONS:
             yield f"{where}: {fault.action} is not simulated"
         elif fault.of_links and fault.target.of_pods:
             yield f"{where}: links of pods are not simulated"
+        elif fault.target.of_pods and fault.action not in ("DeletePod", "EvictPod"):
+            yield f"{where}: {fault.action} of pods is not simulated"
         elif fault.action == "Network" and settings["bytes_per_s"]:
             yield f"{where}.network.bandwidth is not simulated"
         elif fault.action == "Clock" and settings["drift"]:
@@ -54,8 +60,8 @@ def refusals(experiment: Experiment) -> Iterator[str]:
 
 
 class OfExperiment:
-    """See `schedules.Schedule`. Load, checks and objectives of the experiment are not used: users
-    act, and everything is checked, as in all simulations."""
+    """See `schedules.Schedule`. Simulated users replace the experiment's load. Its checks and
+    objectives are not evaluated, so an experiment that has any is undecided."""
 
     options = ""
 
@@ -64,17 +70,16 @@ class OfExperiment:
 
     async def play(
         self, world: World, nemesis: Nemesis, client: Client, history: History
-    ) -> list[Any]:
+    ) -> tuple[list[Any], list[str]]:
         assert isinstance(world, WholeCluster)
         choice = seeded_randomness(f"{world.seed}/targets")
-        told: list[str] = []
-        begun_s = world.loop.time()
+        occurrences: list[Occurrence] = []
 
-        async def break_at(moment_s: float, fault: Planned) -> None:
+        async def inject_at(moment_s: float, fault: Planned) -> None:
             await asyncio.sleep(moment_s)
-            done = await actions.do(fault)
-            what = targets.told(done.targets, done.problem)
-            told.append(f"{world.loop.time() - begun_s:6.1f} s  {fault.action} {what}")
+            occurrences.append(occurrence := Occurrence(fault, str(len(occurrences)), moment_s))
+            await actions.do(occurrence)
+            await occurrence.follow()
 
         duration_s = self._experiment.duration_s
         async with asyncio.TaskGroup() as group:
@@ -83,8 +88,14 @@ class OfExperiment:
             group.create_task(asyncio.sleep(duration_s))
             for fault in self._experiment.faults:
                 for moment_s in moments(fault, duration_s):
-                    group.create_task(break_at(moment_s, fault))
-        return told
+                    group.create_task(inject_at(moment_s, fault))
+        told = [
+            f"{each.at_s:6.1f} s  {each.fault.action} {targets.told(each.targets, each.problem)}"
+            for each in occurrences
+        ]
+        undecided = [*filter(None, (evidence.doubt(each.summary()) for each in occurrences))]
+        ignored = not_simulated(self._experiment)
+        return told, undecided + [f"{place} cannot be simulated" for place in ignored]
 
 
 class SimulatedComponents:
@@ -98,6 +109,7 @@ class SimulatedComponents:
         self._world, self._nemesis, self._history, self._begin = world, nemesis, history, begin
         self._members = {f"store-{n}": name for n, name in enumerate(world.members.names)}
         self._machines = dict(self._members)
+        self._injections: dict[str, list[Injection]] = {}
         for machine in (*world.servers, *world.managers, *world.schedulers, *world.nodes):
             kind, _, number = machine.partition("-")
             self._machines[f"{KINDS[kind][0]}-{number}"] = machine
@@ -106,11 +118,17 @@ class SimulatedComponents:
         return {name: self._entry(name, machine) for name, machine in self._machines.items()}
 
     def _entry(self, name: str, machine: str) -> Mapping[str, Any]:
+        host = self._host(name)
         if name in self._members:
-            leads = machine in self._world.members.leaders
-            return {"kind": "store", "facts": {"leader": leads}}
-        kind, lease = KINDS[machine.partition("-")[0]]
-        return {"kind": kind, "facts": {"leader": bool(lease) and self._holds(lease, machine)}}
+            kind, leads = "store", machine in self._world.members.leaders
+        else:
+            kind, lease = KINDS[machine.partition("-")[0]]
+            leads = bool(lease) and self._holds(lease, machine)
+        return {"kind": kind, "pid": host.process and host.starts, "facts": {"leader": leads}}
+
+    def _host(self, name: str) -> Machine:
+        hosts = self._world.members.machines if name in self._members else self._world.machines
+        return hosts[self._machines[name]]
 
     def _holds(self, lease: str, machine: str) -> bool:
         found = self._history.objects.get(f"coordination.k8s.io/leases/kube-system/{lease}") or {}
@@ -132,50 +150,62 @@ class SimulatedComponents:
         else:
             self._begin(self._nemesis.execute([Fault(now_s, kind, machine, for_s)]))
 
-    async def inject(
-        self, name: str, fault: str, settings: Mapping[str, Any], for_s: float
-    ) -> None:
-        match fault:
+    async def inject(self, name: str, injection: Injection) -> dict[str, Evidence]:
+        if injection.fault == EVIDENCE:
+            found = [each for each in self._injections[name] if each.id.startswith(injection.id)]
+            return {each.id: each.observed for each in found}
+        self._injections.setdefault(name, []).append(injection)
+        host, settings, for_s = self._host(name), injection.settings, injection.for_s
+        match injection.fault:
             case "pause":
                 await self._break(name, "pause", for_s)
+                self._sample(injection, "processes paused", lambda: _is_paused(host))
             case "disk" if name in self._members:
-                kind = next(
-                    (kind for setting, kind in DISK.items() if settings[setting]), "sync_error"
-                )
+                kind = next((kind for key, kind in DISK.items() if settings[key]), "sync_error")
+                starts, failures = host.starts, host.disk.failures
                 await self._break(name, kind, for_s)
+                self._sample(injection, "operations failed", lambda: host.disk.failures - failures)
+                self._sample(injection, "restarts", lambda: host.starts - starts)
             case "clock":
-                self._begin(self._jump(name, settings["ahead_s"], for_s))
+                self._begin(_jump(host, settings["ahead_s"], for_s))
+                self._sample(injection, "seconds of offset", lambda: abs(host.clock.wall_offset_s))
             case "api":
-                self._begin(self._mistreat_clients(name, settings, for_s))
-            case _:
-                raise ActorError(f"{name}: {fault} is not simulated")
+                self._begin(self._inject_api_fault(name, injection))
+            case other:
+                raise ActorError(f"{name}: {other} is not simulated")
+        return {}
 
-    async def _jump(self, name: str, ahead_s: float, for_s: float) -> None:
-        machines = self._world.members.machines if name in self._members else self._world.machines
-        clock = machines[self._machines[name]].clock
-        clock.jump(ahead_s)
-        await asyncio.sleep(for_s)
-        clock.jump(-ahead_s)
+    def _sample(self, injection: Injection, effect: str, read: Callable[[], float]) -> None:
+        """Record the highest value that an effect has while the fault lasts."""
 
-    async def _mistreat_clients(self, name: str, settings: Mapping[str, Any], for_s: float) -> None:
-        requests = dict(settings["requests"])
+        async def sample() -> None:
+            for _ in range(SAMPLES):
+                await asyncio.sleep(injection.for_s / SAMPLES)
+                injection.observed[effect] = max(injection.observed[effect], read())
+
+        self._begin(sample())
+
+    async def _inject_api_fault(self, name: str, injection: Injection) -> None:
+        requests = dict(injection.settings["requests"])
         if requests["user"].startswith(CONTROLLERS):
             requests["user"] = MANAGER
+        injection.settings = {**injection.settings, "requests": requests}
         server = self._world.started_servers[self._machines[name]]
-        undo: Any = server.faults()["api"].begin(
-            Injection("api", {**settings, "requests": requests})
-        )
-        await asyncio.sleep(for_s)
+        undo: Any = server.faults()["api"].begin(injection)
+        await asyncio.sleep(injection.for_s)
         undo()
 
     async def break_links(
-        self, name: str, others: Sequence[str], settings: Mapping[str, Any], for_s: float,
-        *, one_way: bool,
-    ) -> None:  # fmt: skip
-        own = self._machines[name]
+        self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool
+    ) -> list[str]:
+        own, sent = self._machines[name], self._world.fabric.sent
         ways = {(own, self._machines[other]) for other in others}
         ways |= set() if one_way else {(other, own) for _, other in ways}
-        self._begin(self._links(ways, settings, for_s))
+        before = sum(sent[way] for way in ways)
+        self._injections.setdefault(name, []).append(injection)
+        self._begin(self._links(ways, injection.settings, injection.for_s))
+        self._sample(injection, "segments hit", lambda: sum(sent[way] for way in ways) - before)
+        return [name]
 
     async def _links(
         self, ways: set[tuple[str, str]], settings: Mapping[str, Any], for_s: float
@@ -194,5 +224,12 @@ class SimulatedComponents:
             fabric.lossy.pop(way, None)
         fabric.heal()
 
-    async def heal(self) -> None:
-        """Simulations heal everything at their end."""
+
+def _is_paused(host: Machine) -> bool:
+    return host.process is not None and host.process.paused
+
+
+async def _jump(host: Machine, ahead_s: float, for_s: float) -> None:
+    host.clock.jump(ahead_s)
+    await asyncio.sleep(for_s)
+    host.clock.jump(-ahead_s)

@@ -44,6 +44,8 @@ class Report:
     revisions: int
     settled_s: float
     """Virtual seconds from healing until all was as asked for."""
+    undecided: Sequence[str] = ()
+    """The reasons why a run without violations proves nothing."""
 
 
 def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDOM) -> Report:
@@ -173,7 +175,7 @@ async def _run(loop: VirtualLoop, seed: int, kind: type[World], schedule: Schedu
     nemesis = Nemesis(world, seeded_randomness(f"{seed}/nemesis"))
     users = Tasks()
     users.run("users", simulation.users.run())
-    faults = await schedule.play(world, nemesis, simulation.client, simulation.history)
+    faults, undecided = await schedule.play(world, nemesis, simulation.client, simulation.history)
     await users.stop()
     await world.heal_store()
     await nemesis.heal()
@@ -193,4 +195,5 @@ async def _run(loop: VirtualLoop, seed: int, kind: type[World], schedule: Schedu
         digest,
         simulation.revisions,
         settled_s,
+        undecided,
     )

@@ -28,8 +28,8 @@ class Schedule(Protocol):
 
     async def play(
         self, world: World, nemesis: Nemesis, client: Client, history: History
-    ) -> list[Any]:
-        """Break things until users stop; what was broken."""
+    ) -> tuple[list[Any], list[str]]:
+        """Inject faults. Return them, and the reasons why the run cannot count as passed."""
         ...
 
 
@@ -47,7 +47,7 @@ class AtRandom:
 
     async def play(
         self, world: World, nemesis: Nemesis, client: Client, history: History
-    ) -> list[Any]:
+    ) -> tuple[list[Any], list[str]]:
         of_store = world.store_faults(FAULTY_S)
         faults = plan(seeded_randomness(f"{world.seed}/plan"), world, FAULTY_S)
         chosen = [
@@ -59,7 +59,7 @@ class AtRandom:
         others = [fault for fault in chosen if not isinstance(fault, Fault)]
         await asyncio.gather(nemesis.execute(own), world.break_store(others))
         await asyncio.sleep(max(0.0, FAULTY_S - world.loop.time()))
-        return chosen
+        return chosen, []
 
 
 AT_RANDOM = AtRandom()

@@ -11,7 +11,7 @@ import json
 import signal
 from collections.abc import Sequence
 
-from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.chaos.verdict import UNDECIDED, Row, worst
 
 FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 
@@ -48,7 +48,7 @@ def joined(stress: Row, experiment: Row) -> Row:
     later_s = experiment.get("begunUnixSeconds", 0) - stress["begunUnixSeconds"]
     figures = experiment.get("figures", {})
     return stress | {
-        "verdict": max(verdicts, key=(PASSED, UNDECIDED, FAILED).index),
+        "verdict": worst(verdicts),
         "reasons": [*stress["reasons"], *(f"experiment: {r}" for r in experiment["reasons"])],
         "figures": stress["figures"] | {name: figures.get(name) for name in FIGURES},
         "objectives": [*stress["objectives"], *experiment.get("objectives", ())],

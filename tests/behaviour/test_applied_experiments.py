@@ -9,8 +9,10 @@ from typing import Any
 
 import pytest
 
-from cluster.chaos import served
+from actors.seams import system_seams
+from cluster.chaos import applied
 from cluster.chaos.runner import Tell
+from cluster.client import Client, ClientConfig
 from raykube.testing import dev_cluster
 
 FILES = resources.files("cluster.chaos")
@@ -30,14 +32,27 @@ def apply(kube: Any, name: str) -> str:
     return name
 
 
-async def fails(_obj: Any, _seed: int, tell: Tell) -> dict[str, Any]:
+def run_next(kube: Any, perform: applied.Perform, *, allow_commands: bool = False) -> None:
+    async def main() -> None:
+        client = Client(ClientConfig.from_kubeconfig(kube.kubeconfig), system_seams())
+        try:
+            waiting = await applied.next_waiting(client)
+            assert waiting is not None
+            await applied.run(client, waiting, perform, allow_commands=allow_commands)
+        finally:
+            await client.close()
+
+    asyncio.run(main())
+
+
+async def fails(_request: Any, tell: Tell) -> dict[str, Any]:
     tell("   5.0 s  Kill store-1")
     return {"verdict": "Failed", "reasons": ["a write is lost"], "figures": {"lostWrites": 1}}
 
 
 def test_faults_and_the_verdict_are_events(kube: Any) -> None:
     name = apply(kube, "store-killed")
-    asyncio.run(served.run_next(kube.kubeconfig, fails))
+    run_next(kube, fails)
     assert kube.get("experiment", name)["status"]["figures"] == {"lostWrites": 1}
     events = kube.kubectl("describe", "experiment", name).partition("Events:")[2]
     for text in ("started with seed", "5.0 s  Kill store-1", "Warning  Failed", "a write is lost"):
@@ -50,18 +65,18 @@ def test_one_whose_server_died_is_undecided(kube: Any) -> None:
 
     name = apply(kube, "node-killed")
     with pytest.raises(MemoryError):
-        asyncio.run(served.run_next(kube.kubeconfig, dies))
-    asyncio.run(served.run_next(kube.kubeconfig, fails))
+        run_next(kube, dies)
+    run_next(kube, fails)
     assert kube.get("experiment", name)["status"]["phase"] == "Undecided"
 
 
 def test_a_verdict_that_cannot_be_written_is_logged(kube: Any, monkeypatch, caplog) -> None:
     name = apply(kube, "dns-silent")
-    monkeypatch.setattr(served, "STATUS_TRIES", 1)
+    monkeypatch.setattr(applied, "STATUS_TRIES", 1)
     with kube.api_fault("Error", code=500, requests={"resources": [f"{PLURAL}/status"]}):
-        asyncio.run(served.run_next(kube.kubeconfig, fails))
+        run_next(kube, fails)
     kube.kubectl("delete", "experiment", name)
-    assert f"{name} is Failed, but its status cannot say so" in caplog.text
+    assert f"failed to write the phase Failed to the status of Experiment {name}" in caplog.text
 
 
 def test_to_delete_one_ends_its_run_and_a_new_one_of_that_name_is_run(kube: Any) -> None:
@@ -71,8 +86,34 @@ def test_to_delete_one_ends_its_run_and_a_new_one_of_that_name_is_run(kube: Any)
         await asyncio.Event().wait()
 
     name = apply(kube, "cpu-busy")
-    asyncio.run(served.run_next(kube.kubeconfig, is_replaced))
+    run_next(kube, is_replaced)
     apply(kube, name)
     assert "status" not in kube.get("experiment", name)
-    asyncio.run(served.run_next(kube.kubeconfig, fails))
+    run_next(kube, fails)
     assert kube.get("experiment", name)["status"]["phase"] == "Failed"
+
+
+def test_an_edited_experiment_runs_again_and_its_status_names_the_generation(kube: Any) -> None:
+    async def passes(*_: Any) -> dict[str, Any]:
+        return {"verdict": "Passed", "reasons": []}
+
+    name = apply(kube, "memory-used")
+    run_next(kube, passes)
+    kube.kubectl("patch", "experiment", name, "--type=merge", "-p", '{"spec": {"duration": "9s"}}')
+    status = kube.get("experiment", name)["status"]
+    assert (status["phase"], status["observedGeneration"]) == ("Passed", 1)
+    run_next(kube, fails)
+    status = kube.get("experiment", name)["status"]
+    assert (status["phase"], status["observedGeneration"]) == ("Failed", 2)
+
+
+@pytest.mark.parametrize(("allowed", "phase"), [(False, "Invalid"), (True, "Failed")])
+def test_checks_that_run_commands_need_permission(kube: Any, allowed: bool, phase: str) -> None:
+    name = apply(kube, "dns-failing")
+    check = '{"spec": {"checks": [{"name": "mine", "command": ["true"]}]}}'
+    kube.kubectl("patch", "experiment", name, "--type=merge", "-p", check)
+    run_next(kube, fails, allow_commands=allowed)
+    status = kube.get("experiment", name)["status"]
+    kube.kubectl("delete", "experiment", name)
+    assert status["phase"] == phase
+    assert ("--allow-commands" in status["reasons"][0]) != allowed

@@ -10,6 +10,7 @@ from typing import Any
 from cluster.apiserver.routing import Target
 
 WRITES = frozenset({"create", "update", "patch", "delete", "deletecollection"})
+VERBS = WRITES | {"get", "list", "watch"}
 CAN_CONFLICT = frozenset({"update", "patch", "delete"})
 ERROR, DELAY, LOST_ANSWER, STOP = "Error", "Delay", "LostAnswer", "Stop"
 CUT_WATCHES, HOLD_WATCHES, SKIP_EVENTS, OLD_STATE = (
@@ -91,6 +92,11 @@ def read(settings: Mapping[str, Any]) -> Rule:
         raise ValueError(f"settings of an API fault: {error}") from None
     if rule.effect not in EFFECTS:
         raise ValueError(f"no effect {rule.effect!r}; there are: {', '.join(EFFECTS)}")
+    for name in ("verbs", "resources"):
+        if isinstance(getattr(rule.requests, name), str):
+            raise ValueError(f"requests.{name} must be a list of strings")
+    if unknown := sorted({*rule.requests.verbs} - VERBS):
+        raise ValueError(f"no verb {unknown[0]!r}; there are: {', '.join(sorted(VERBS))}")
     if rule.effect == ERROR and rule.code not in REASONS:
         codes = ", ".join(map(str, REASONS))
         raise ValueError(f"code {rule.code} cannot be answered; choose one of {codes}")

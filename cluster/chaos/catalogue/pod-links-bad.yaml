@@ -6,7 +6,7 @@ spec:
   load: {pods: 4}
   faults:
   - action: Network
-    target: {pods: {namespace: chaos, selector: app=load}, percent: 100}
+    target: {pods: {load: true}, percent: 100}
     after: 3s
     every: 20s
     for: 15s

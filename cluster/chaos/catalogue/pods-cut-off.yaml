@@ -6,7 +6,7 @@ spec:
   load: {pods: 6}
   faults:
   - action: Partition
-    target: {pods: {namespace: chaos, selector: app=load}, percent: 50}
+    target: {pods: {load: true}, percent: 50}
     after: 3s
     every: 20s
     for: 10s

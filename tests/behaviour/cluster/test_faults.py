@@ -37,6 +37,7 @@ spec:
       - {name: c, image: host, command: [sleep, "100000"]}
 """
 
+UNTIL_SIGTERM = ("sh", "-c", "trap exit TERM; sleep 100000 & wait")
 HEALTHY = "jsonpath={.status.currentHealthy}"
 
 
@@ -132,18 +133,18 @@ EVICTIONS = """
 
 def test_an_experiment_evicts_pods_as_far_as_their_budgets_allow(cluster, tmp_path):
     for name in ("spare", "needed"):
-        cluster.kubectl("create", "deployment", name, "--image=host", "--", "sleep", "100000")
+        cluster.kubectl("create", "deployment", name, "--image=host", "--", *UNTIL_SIGTERM)
         cluster.kubectl("rollout", "status", f"deployment/{name}", timeout())
     cluster.kubectl("create", "pdb", "needed", "--selector=app=needed", "--min-available=1")
     eventually(lambda: "1" in cluster.kubectl("get", "pdb", "needed", "-o", HEALTHY).stdout)
     result = result_of(cluster, tmp_path, EVICTIONS)
     cluster.kubectl("delete", "deployment/spare", "deployment/needed", "pdb/needed")
     assert result["verdict"] == "Passed", result
-    evicted, drained = [name for fault in result["faults"] for name in fault["targets"]]
+    evicted, _, drained = [name for fault in result["faults"] for name in fault["targets"]]
     assert (evicted.startswith("spare-"), drained) == (True, "node-1")
     eventually(lambda: "unschedulable" not in cluster.get("node", "node-1")["spec"])
     assert [check["name"] for check in result["checks"] if check["answers"] > 10] == ["pods"]
-    assert any("disruption budget" in fault["problem"] for fault in result["faults"])
+    assert result["faults"][1]["evidence"] == {"evictions refused by a disruption budget": 1}
 
 
 CUT_PODS = """
@@ -170,7 +171,7 @@ def test_pods_that_are_cut_off_do_not_answer_until_the_fault_ends(cluster, tmp_p
 def test_an_experiment_fails_on_a_cluster_with_the_bug_that_it_is_for():
     command = [sys.executable, "-m", "cluster.faults.planted", "--only", "node-killed"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
-    assert "its container was started again" in done.stdout
+    assert "restarted, although no fault stopped it" in done.stdout
     assert done.returncode == 0, done.stdout + done.stderr
 
 

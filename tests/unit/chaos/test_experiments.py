@@ -14,7 +14,8 @@ from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
 from cluster.chaos import partitions, report, targets, verdict
-from cluster.chaos.actions import Actions, Done
+from cluster.chaos.actions import Actions
+from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, Target, moments, read
 from cluster.chaos.history import Call, Write
 from cluster.chaos.pod_lives import PodLives
@@ -69,23 +70,41 @@ def test_what_is_not_given_has_a_default() -> None:
         ({"acton": "Kill"}, 'unknown field "spec.faults[0].acton"'),
         ({"action": "Explode"}, 'Unsupported value: "Explode"'),
         ({"action": "Network"}, "network belongs to the action Network"),
-        ({"action": "API", "api": {"effect": "Delay"}}, "needs API servers as its target"),
+        ({"action": "API", "api": {"effect": "Error"}}, "needs API servers as its target"),
         ({"action": "DNS"}, "dns belongs to the action DNS"),
         ({"action": "PIDs"}, "needs nodes as its target"),
-        ({"action": "KillRayHead"}, "but for KillRayHead, which has none"),
-        ({"action": "DNS", "dns": {"effect": "NoAnswer"}}, "needs nodes as its target"),
+        ({"action": "KillRayHead"}, "except KillRayHead, which has none"),
+        ({"action": "DNS", "dns": {"effect": "NoAnswer"}}, "needs nodes or pods"),
         ({"target": {}}, "give exactly one of kind, name and pods"),
         ({"target": {"kind": "store", "count": 1, "percent": 5}}, "either count or percent"),
         ({"shape": "Ring"}, "shape belongs to the action Partition"),
-        ({"every": "1us"}, "every: it may come 100000 times at most"),
+        ({"every": "1us"}, "every: a fault may start at most 100000 times"),
         ({"every": "soon"}, "spec.faults[0].every"),
         ({"to": {"zone": "b"}}, "to belongs to the actions Partition and Network"),
-        ({"target": PODS}, "DeletePod and EvictPod need target.pods"),
+        ({"target": PODS}, "this action is for components"),
         ({"action": "Partition", "to": PODS}, "both pods, or both components"),
         ({"action": "Partition", "target": PODS, "to": {"zone": "b"}}, "both pods"),
         ({"action": "Partition", "target": PODS, "shape": "Ring"}, "shape is for components"),
         ({"action": "Network", "network": {"delay": "1s", "reorderPercent": 5}}, "use jitter"),
         ({"action": "Network", "target": PODS, "network": {"reorderPercent": 5}}, "needs a delay"),
+        ({"action": "Network", "network": {}}, "give an effect"),
+        ({"action": "Disk", "disk": {}}, "give an effect"),
+        ({"action": "Clock", "clock": {}}, "give ahead or driftPercent"),
+        ({"action": "Pause", "for": "0s"}, "for must be positive"),
+        ({"after": "61s"}, "would start after the end of the experiment"),
+        ({"after": "-1s"}, "must not be negative"),
+        (
+            {"action": "Partition", "target": PODS, "to": {**PODS, "kind": "node"}},
+            "select components",
+        ),
+        ({"action": "DeletePod", "target": {**PODS, "leader": True}}, "select components"),
+        (
+            {"action": "DeletePod", "target": {"pods": {"selector": "a=b=c"}}},
+            "target.pods.selector",
+        ),
+        ({"action": "DeletePod", "target": {"pods": {"containers": ["c"]}}}, "the whole pod"),
+        ({"action": "Memory", "target": PODS, "memory": "lots"}, "faults[0].memory: expected"),
+        ({"action": "KillContainer"}, "this action needs target.pods"),
     ],
 )
 def test_a_mistake_is_refused_by_its_place(fault: dict[str, Any], told: str) -> None:
@@ -155,21 +174,29 @@ def test_in_a_ring_each_reaches_a_majority_of_its_own(count: int) -> None:
     assert all(name in cuts[other] for name in names for other in cuts[name])
 
 
-def done(components: mock.AsyncMock, **fault: Any) -> Done:
-    components.picture = lambda: PICTURE
-    actions = Actions(components, mock.Mock(), seeded_randomness(1))
-    return asyncio.run(actions.do(read(written(**fault)).faults[0]))
+def done(components: mock.AsyncMock, **fault: Any) -> Occurrence:
+    components.picture = lambda: {name: {**entry, "pid": 1} for name, entry in PICTURE.items()}
+    occurrence = Occurrence(read(written(**fault)).faults[0])
+    asyncio.run(Actions(components, mock.Mock(), seeded_randomness(1)).do(occurrence))
+    return occurrence
 
 
 def test_a_ring_of_three_is_not_made() -> None:
     found = done(mock.AsyncMock(), action="Partition", shape="Ring")
-    assert found == Done([], "a Ring needs 4 components, and 3 fit")
+    assert (found.targets, found.problem) == ([], "a Ring needs 4 components, but 3 match")
 
 
-def test_what_was_hit_is_told_also_if_the_next_target_could_not_be() -> None:
-    components = mock.AsyncMock(**{"kill.side_effect": [None, ActorError("it is away")]})
+def test_a_fault_that_reaches_only_some_targets_names_them_and_is_no_evidence() -> None:
+    components = mock.AsyncMock(**{"kill.side_effect": [None, ActorError("it is down")]})
     found = done(components, target={"kind": "store", "percent": 100})
-    assert found == Done([components.kill.call_args_list[0].args[0]], "it is away")
+    assert found.targets == [components.kill.call_args_list[0].args[0]]
+    assert (found.problem, found.summary()["tookEffect"]) == ("it is down", False)
+
+
+@pytest.mark.parametrize(("rounding", "counts"), [("Up", {2}), ("Down", {1}), ("Random", {1})])
+def test_a_percentage_is_rounded_as_asked(rounding: str, counts: set[int]) -> None:
+    half = Target(kind="store", percent=50, rounding=rounding)
+    assert {len(targets.choose("abc", half, seeded_randomness(n))) for n in range(20)} == counts
 
 
 def wrote(revision: int, value: str) -> Call:
@@ -181,6 +208,7 @@ def wrote(revision: int, value: str) -> Call:
 def observed(**more: Any) -> Observed:
     killed = {
         "action": "Kill", "targets": ["store-0"], "problem": "", "atSeconds": 5.0, "forSeconds": 0,
+        "place": "spec.faults[0]", "tookEffect": True, "evidence": {"processes exited": 1},
     }  # fmt: skip
     calls = [wrote(7, "value-1")]
     writes = [Write(7, "object-0", "value-1")]
@@ -228,7 +256,7 @@ def test_a_stale_read_is_told_with_the_write_before_it_in_the_times_of_the_run(
         {"faults": []},
         {"calls": [], "writes": []},
         {"crashed": ["check"]},
-        {"without_pods": "no image"},
+        {"not_started": ["no image"]},
     ],
     ids=str,
 )
@@ -249,15 +277,15 @@ def test_an_outage_longer_than_allowed_fails_the_experiment() -> None:
     given = copy.deepcopy(written())
     given["spec"]["objectives"] = {"longestOutage": "5s"}
     [reason] = judge(read(given), observed())["reasons"]
-    assert reason == "no request was answered for 8.9 s; 5 s are allowed"
+    assert reason == "longest outage: 8.9 s (limit: 5 s)"
 
 
 @pytest.mark.parametrize(
     ("objectives", "reason"),
     [
-        ({"longestWriteOutage": "5s"}, "no write was acknowledged for 8.9 s; 5 s are allowed"),
-        ({"p99Latency": "50ms"}, "99 of 100 requests took up to 0.1 s; 0.05 s are allowed"),
-        ({"longestPodStart": "5s"}, "a pod was not ready for 7.5 s; 5 s are allowed"),
+        ({"longestWriteOutage": "5s"}, "longest write outage: 8.9 s (limit: 5 s)"),
+        ({"p99Latency": "50ms"}, "p99 latency: 0.1 s (limit: 0.05 s)"),
+        ({"longestPodStart": "5s"}, "slowest pod start: 7.5 s (limit: 5 s)"),
     ],
 )
 def test_who_waits_longer_than_allowed_fails_the_experiment(
@@ -265,19 +293,30 @@ def test_who_waits_longer_than_allowed_fails_the_experiment(
 ) -> None:
     given = copy.deepcopy(written())
     given["spec"]["objectives"] = objectives
-    assert judge(read(given), observed(lives=PodLives(slowest_s=7.5)))["reasons"] == [reason]
+    assert judge(read(given), observed(lives=PodLives(slowest_s=7.5, starts=1)))["reasons"] == [
+        reason
+    ]
+
+
+def test_an_objective_without_a_measurement_is_undecided() -> None:
+    given = written()
+    given["spec"]["objectives"] = {"longestPodStart": "5s"}
+    result = judge(read(given), observed())
+    assert result["verdict"] == verdict.UNDECIDED
+    assert result["reasons"] == ["objective slowest pod start was not measured"]
 
 
 def test_only_what_a_fault_has_ended_may_start_again(experiment: Experiment) -> None:
     result = judge(experiment, observed(restarted=["store-0", "api-server-0"]))
-    assert result["reasons"] == ["api-server-0 has started again, though no fault has ended it"]
+    assert result["reasons"] == ["api-server-0 restarted, although no fault stopped it"]
 
 
 def test_containers_may_start_again_after_a_power_cut_alone(experiment: Experiment) -> None:
-    lives = PodLives(restarted=["pods/chaos/web: its container was started again"])
-    assert judge(experiment, observed(lives=lives))["reasons"] == lives.restarted
+    lives = PodLives(restarted=["web"])
+    [reason] = judge(experiment, observed(lives=lives))["reasons"]
+    assert reason.startswith("a container of the load's pod web restarted")
     cut = {"action": "PowerOff", "targets": ["node-0"], "problem": "", "atSeconds": 5.0}
-    faults = [{**cut, "forSeconds": 20}]
+    faults = [{**cut, "forSeconds": 20, "place": "spec.faults[0]", "tookEffect": True}]
     assert judge(experiment, observed(lives=lives, faults=faults))["reasons"] == []
 
 

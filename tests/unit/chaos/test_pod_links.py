@@ -7,6 +7,7 @@ from typing import Any
 
 from actors.seams.randomness import seeded_randomness
 from cluster.chaos.actions import Actions
+from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import read
 from cluster.simulation.experiments import refusals
 
@@ -15,9 +16,10 @@ ZONES = {"node-0": "a", "node-1": "a", "node-2": "b"}
 
 def pod(name: str, node: int, number: int, **spec: Any) -> dict[str, Any]:
     status = {"phase": "Running", "podIP": f"10.16.{node + 1}.{number}"}
-    return {"metadata": {"name": name}, "spec": {"nodeName": f"node-{node}", **spec}} | {
-        "status": status
-    }
+    return {
+        "metadata": {"name": name, "uid": name},
+        "spec": {"nodeName": f"node-{node}", **spec},
+    } | {"status": status}
 
 
 class Cluster:
@@ -33,8 +35,11 @@ class Cluster:
         labels = {name: {"topology.kubernetes.io/zone": zone} for name, zone in ZONES.items()}
         return {"items": [{"metadata": {"name": n, "labels": each}} for n, each in labels.items()]}
 
-    async def inject(self, name: str, _fault: str, settings: Any, _for_s: float) -> None:
-        self.told[name] = settings
+    def picture(self) -> dict[str, Any]:
+        return dict.fromkeys(ZONES)
+
+    async def inject(self, name: str, injection: Any) -> None:
+        self.told[name] = injection.settings
 
 
 def between_zones() -> Any:
@@ -47,7 +52,7 @@ def between_zones() -> Any:
 def test_each_kubelet_of_a_zone_cuts_its_own_pods_but_none_with_the_machines_network() -> None:
     cluster: Any = Cluster()
     actions = Actions(cluster, cluster, seeded_randomness(1))
-    done = asyncio.run(actions.do(between_zones().faults[0]))
+    asyncio.run(actions.do(done := Occurrence(between_zones().faults[0])))
     assert sorted(done.targets) == ["a0", "a1"]
     cut = {"cut": True, "peers": ["10.16.3.2"], "direction": "both"}
     assert cluster.told == {

@@ -12,8 +12,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from patience import seconds
 
-from cluster.chaos.checks import Asked
 from cluster.chaos.experiment import Check
+from cluster.chaos.probes import probe
 
 QUERY = 'sum(rate(errors{job="a&b"}[1m])) < 1'
 
@@ -37,8 +37,8 @@ class Prometheus(BaseHTTPRequestHandler):
     [
         (200, json.dumps({"data": {"result": [{"value": [1, "0"]}]}}), ""),
         (200, json.dumps({"data": {"result": []}}), "the query has no result"),
-        (400, '{"error": "parse error"}', 'answered 400: {"error": "parse error"}'),
-        (200, "<html>", "is not answered as by Prometheus"),
+        (400, '{"error": "parse error"}', 'the response has status 400: {"error": "parse error"}'),
+        (200, "<html>", "is not a Prometheus query result"),
     ],
 )
 def test_a_query_holds_while_it_has_a_result(status: int, body: str, told: str) -> None:
@@ -47,7 +47,7 @@ def test_a_query_holds_while_it_has_a_result(status: int, body: str, told: str) 
         threading.Thread(target=server.serve_forever).start()
         url = f"http://127.0.0.1:{server.server_port}/"
         check = Check("few errors", 1, 5, 0, prometheus={"url": url, "query": QUERY})
-        problem = asyncio.run(Asked(check).ask())
+        problem = asyncio.run(probe(check))
         server.shutdown()
     assert told in problem
     assert bool(told) == bool(problem)
@@ -67,7 +67,7 @@ def test_a_function_holds_unless_it_raises_or_says_no(
 ) -> None:
     (tmp_path / "checks.py").write_text(source)
     check = Check("orders", 1, seconds(), 0, python=f"{tmp_path}/checks.py:whole")
-    problem = asyncio.run(Asked(check).ask())
+    problem = asyncio.run(probe(check))
     assert problem.endswith(told)
     assert bool(told) == bool(problem)
 
@@ -77,5 +77,5 @@ def test_an_answer_that_is_no_http_fails_the_check() -> None:
     with HTTPServer(("127.0.0.1", 0), handler) as server:
         threading.Thread(target=server.handle_request).start()
         http = {"url": f"http://127.0.0.1:{server.server_port}/", "status": 200}
-        problem = asyncio.run(Asked(Check("shop", 1, seconds(), 0, http=http)).ask())
-    assert problem.startswith("no HTTP answer")
+        problem = asyncio.run(probe(Check("shop", 1, seconds(), 0, http=http)))
+    assert problem.startswith("no valid HTTP response")

@@ -86,7 +86,7 @@ def test_nobody_is_blamed_for_pods_that_users_delete() -> None:
 def test_pods_of_the_experiment_are_followed_from_their_creation_until_they_are_ready() -> None:
     async def scenario() -> None:
         store = Store()
-        checks = WorkloadChecks(store)
+        checks = WorkloadChecks(store, "chaos")
         await checks.start()
         key, mine = "pods/chaos/web-1", {"metadata": {"namespace": "chaos"}}
         await store.write(key, "Pod", **mine, spec={}, status={"phase": "Pending"})
@@ -97,6 +97,6 @@ def test_pods_of_the_experiment_are_followed_from_their_creation_until_they_are_
         await checks.complete()
         await checks.stop()
         assert 0.05 <= checks.lives.slowest_s < 5
-        assert checks.lives.restarted == [f"{key}: its container was started again"]
+        assert checks.lives.restarted == ["web-1"]
 
     asyncio.run(scenario())

@@ -13,10 +13,8 @@ from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
 
 
-def test_stop_interrupts_the_command_that_runs_an_experiment() -> None:
-    cluster = clusters.create("default")
-    with pytest.raises(KeyboardInterrupt), chaos_commands._only_one(cluster):
-        chaos_commands.stop("default")
+def test_stop_says_when_no_experiment_is_running() -> None:
+    clusters.create("default")
     with pytest.raises(CommandError, match="no experiment is running"):
         chaos_commands.stop("default")
 

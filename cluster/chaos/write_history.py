@@ -1,4 +1,4 @@
-"""What the store has really written of the load's objects while an experiment runs."""
+"""Records the writes to the load's objects as the store reports them."""
 
 from __future__ import annotations
 
@@ -6,18 +6,17 @@ import json
 
 from cluster.chaos.followed import Followed
 from cluster.chaos.history import Write
-from cluster.chaos.load import NAMES, NAMESPACE
+from cluster.chaos.load import NAMES
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
 
-PREFIX = f"/registry/configmaps/{NAMESPACE}/".encode()
 
-
-class Truth:
+class WriteHistory:
     """Every write to the objects of the load, from `start` on."""
 
-    def __init__(self, client: StoreClient) -> None:
-        self._followed = Followed(client, PREFIX, self._note)
+    def __init__(self, client: StoreClient, namespace: str) -> None:
+        self._prefix = f"/registry/configmaps/{namespace}/".encode()
+        self._followed = Followed(client, self._prefix, self._note)
         self._writes: list[Write] = []
 
     async def start(self) -> None:
@@ -25,7 +24,7 @@ class Truth:
 
     def _note(self, batch: WatchBatch) -> None:
         for event in batch.events:
-            name = event.kv.key.removeprefix(PREFIX).decode()
+            name = event.kv.key.removeprefix(self._prefix).decode()
             if name in NAMES:
                 value = json.loads(event.kv.value)["data"]["value"] if event.type == "put" else None
                 self._writes.append(Write(event.kv.mod_revision, name, value))

@@ -1,0 +1,91 @@
+"""Creates a run's namespace, and removes the faults and objects of a run and nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from actors.errors import ActorError, NotFound
+from actors.injection import Injection
+from actors.injection.inject import HEAL
+from cluster.chaos import draining
+from cluster.chaos.components import RunningComponents
+from cluster.chaos.load import NAMESPACE
+from cluster.chaos.runs import Run
+from cluster.client import Client, ClientError
+from cluster.machinery import meta
+from cluster.machinery.status import ApiError
+
+LABEL = "chaos.raykube.dev/run"
+RETRY_S, PATIENCE_S = 0.25, 60.0
+
+
+async def create_namespace(client: Client, run: Run) -> str:
+    """Create the namespace `chaos`, or one with a suffix if that exists, and return its name."""
+    run_id = run.about["id"]
+    name = NAMESPACE
+    run.record("CreateNamespace", name)
+    try:
+        await client.create("namespaces", {"metadata": {"name": name, "labels": {LABEL: run_id}}})
+    except ApiError as error:
+        if error.reason != "AlreadyExists":
+            raise
+        name = f"{NAMESPACE}-{run_id}"
+        await client.create("namespaces", {"metadata": {"name": name, "labels": {LABEL: run_id}}})
+    return name
+
+
+async def end_faults(run: Run, components: RunningComponents, client: Client) -> list[str]:
+    """End the run's faults now, and return the problems. A fault that stays expires on time."""
+    run.request_stop()
+    heal = Injection(HEAL, id=f"{run.about['id']}/")
+
+    async def end(name: str) -> None:
+        if name in run.recorded("Pause"):
+            await components.resume(name)
+        if name in run.recorded("Kill", "PowerOff"):
+            await components.release(name)
+        with contextlib.suppress(NotFound):  # The faults of a component that is down have ended.
+            await components.inject(name, heal)
+
+    async def wait_for_supervisor() -> None:
+        if not components.picture():
+            raise ActorError("the supervisor is down")
+
+    problems = [await _retried("end the faults", wait_for_supervisor)]
+    steps = (_retried(f"end the faults of {n}", partial(end, n)) for n in components.picture())
+    problems += await asyncio.gather(*steps)
+    uncordon = partial(draining.undo, client, run.recorded("Drain"))
+    return [*filter(None, [*problems, await _retried("uncordon the drained nodes", uncordon)])]
+
+
+async def delete_objects(run: Run, client: Client) -> list[str]:
+    """Delete the run's namespace, wait until it is gone, and return the problems."""
+
+    async def delete() -> None:
+        own = await client.list("namespaces", label_selector=f"{LABEL}={run.about['id']}")
+        for namespace in own["items"]:
+            if "deletionTimestamp" not in namespace["metadata"]:
+                uid = namespace["metadata"]["uid"]
+                await client.delete("namespaces", meta.name(namespace), uid=uid)
+            raise ActorError(f"{meta.name(namespace)} is still terminating")
+
+    if not run.recorded("CreateNamespace"):
+        return []
+    return [*filter(None, [await _retried("delete the run's namespace", delete)])]
+
+
+async def _retried(what: str, step: Callable[[], Awaitable[object]]) -> str:
+    """Retry a step while the cluster recovers. Return the problem, or an empty string."""
+    now = asyncio.get_running_loop().time
+    deadline_s = now() + PATIENCE_S
+    while True:
+        try:
+            await step()
+            return ""
+        except (ActorError, ApiError, ClientError) as error:
+            if now() > deadline_s:
+                return f"failed to {what}: {error}"
+        await asyncio.sleep(RETRY_S)

@@ -1,0 +1,88 @@
+"""Runs the checked load on the control plane during an experiment."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from dataclasses import replace
+
+from actors.seams import Seams
+from actors.seams.randomness import seeded_randomness
+from actors.tasks import Tasks
+from cluster.chaos import experiment
+from cluster.chaos.components import RunningComponents
+from cluster.chaos.load import Load
+from cluster.chaos.members import Members
+from cluster.chaos.verdict import Observed
+from cluster.chaos.write_history import WriteHistory
+from cluster.client import Client, ClientConfig
+from raftstore.client import StoreClient
+
+USER_AGENT = "raykube-chaos"
+CALL_TIMEOUT_S = 5.0
+POLL_S = 0.25
+
+
+class ControlPlaneLoad:
+    """Clients of the API servers and of each store member, with the store's own write history."""
+
+    def __init__(
+        self, plan: experiment.Load, namespace: str, seed: int, config: ClientConfig, seams: Seams,
+        components: RunningComponents, store: StoreClient, members: dict[str, str],
+    ) -> None:  # fmt: skip
+        self._plan, self._config, self._seams, self._components = plan, config, seams, components
+        self._randomness = seeded_randomness(f"{seed}/load")
+        think_s = (0.0, 2 * plan.clients / plan.requests_per_s)
+        self._load = Load(self._randomness, self._any_server, think_s, plan.writes_per_s, namespace)
+        self._writes, self._members = WriteHistory(store, namespace), Members(store, members)
+        self._clients: list[Client] = []
+
+    async def start(self, tasks: Tasks) -> None:
+        """Raises StoreError."""
+        await self._writes.start()
+        for _ in range(self._plan.clients):
+            tasks.run("load", self._load.work())
+        for _ in range(self._plan.watchers):
+            tasks.run("watcher", self._load.watch())
+        for server in self._servers():
+            self._clients.append(client := self._client(server))
+            tasks.run("reader", self._load.read_at(server, client))
+        self._members.begin(tasks)
+
+    def _servers(self) -> list[str]:
+        servers = [e for e in self._components.picture().values() if e["kind"] == "api-server"]
+        return [f"https://{address}" for entry in servers for address in entry["addresses"]]
+
+    def _any_server(self) -> Client:
+        servers = self._servers() or [*self._config.servers]
+        self._randomness.shuffle(servers)
+        return self._client(*servers)
+
+    def _client(self, *servers: str) -> Client:
+        config = replace(self._config, servers=servers)
+        return Client(config, self._seams, USER_AGENT, timeout_s=CALL_TIMEOUT_S)
+
+    def silent_s(self, begun_s: float) -> float:
+        """Return the time since the last response."""
+        recent = [c.returned_s for c in self._load.calls[-500:] if c.outcome in ("ok", "refused")]
+        return time.monotonic() - max(recent, default=begun_s)
+
+    async def catch_up(self) -> None:
+        """Wait until every watcher has seen all writes that were acknowledged so far."""
+        goal = max((call.revision for call in self._load.calls if call.outcome == "ok"), default=0)
+        for watched in self._load.watched:
+            while watched.reached < goal:  # noqa: ASYNC110 - the load has no event for it
+                await asyncio.sleep(POLL_S)
+
+    def report_calls(self, seen: Observed) -> None:
+        seen.calls, seen.watched = [*self._load.calls, *self._members.calls], self._load.watched
+
+    async def report_store(self, seen: Observed) -> None:
+        """Raises StoreError."""
+        seen.writes = await self._writes.complete()
+        seen.differences = await self._members.differences()
+
+    async def stop(self) -> None:
+        await self._writes.stop()
+        for client in self._clients:
+            await client.close()

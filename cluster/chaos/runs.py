@@ -1,0 +1,137 @@
+"""The records of runs in a cluster's directory, and the locks that show which runs are alive.
+
+Each run has a directory `experiments/RUN`. Its process holds a lock on `lock` there, so a run
+without a lock and without a result has lost its process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import itertools
+import json
+import secrets
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from actors import files
+
+DIRECTORY, RESULT, REPORT = "experiments", "result.json", "report.html"
+Row = dict[str, Any]
+
+
+class Busy(Exception):
+    """Another experiment is running on the cluster."""
+
+
+class Run:
+    def __init__(self, directory: Path) -> None:
+        self.directory, self.name = directory, directory.name
+
+    @property
+    def about(self) -> Row:
+        """The part of the result that is known at the start. `id` marks the run's objects."""
+        found: Row = json.loads((self.directory / "run.json").read_bytes())
+        return found
+
+    @property
+    def end_file(self) -> Path:
+        """Exists once the run's faults are to end."""
+        return self.directory / "stop"
+
+    def request_stop(self) -> None:
+        self.end_file.touch()
+
+    def record(self, action: str, name: str) -> None:
+        """Record that an action is about to be applied to a component."""
+        with (self.directory / "journal").open("a", encoding="utf-8") as file:
+            file.write(f"{action} {name}\n")
+
+    def recorded(self, *actions: str) -> set[str]:
+        """Return the components to which one of the actions was applied."""
+        try:
+            lines = (self.directory / "journal").read_text(encoding="utf-8").splitlines()
+        except FileNotFoundError:
+            return set()
+        return {name for action, _, name in (s.partition(" ") for s in lines) if action in actions}
+
+    def is_alive(self) -> bool:
+        return is_locked(self.directory / "lock")
+
+    def finish(self, result: Row, page: str) -> None:
+        files.replace(self.directory / REPORT, page.encode())
+        files.replace(self.directory / RESULT, json.dumps(result).encode())
+
+
+def is_locked(path: Path) -> bool:
+    try:
+        with path.open(encoding="utf-8") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        pass
+    return False
+
+
+def directory(folder: str) -> Path:
+    path = Path(folder, DIRECTORY)
+    path.mkdir(mode=0o700, exist_ok=True)
+    return path
+
+
+def unfinished(folder: str) -> list[Run]:
+    """Return the runs without a result, alive or not."""
+    started = (path.parent for path in sorted(directory(folder).glob("*/run.json")))
+    return [Run(path) for path in started if not (path / RESULT).exists()]
+
+
+def started_after(run: Run) -> list[Run]:
+    started = (path.parent for path in run.directory.parent.glob("*/run.json"))
+    since_ns = (run.directory / "run.json").stat().st_mtime_ns
+    return [Run(path) for path in started if (path / "run.json").stat().st_mtime_ns > since_ns]
+
+
+@contextlib.contextmanager
+def turn(folder: str, *, shared: bool = False) -> Iterator[None]:
+    """Reserve the cluster for an experiment. Raises Busy.
+
+    Runs would blame each other's faults on the cluster, so they overlap only if all are `shared`.
+    """
+    with (directory(folder) / "running").open("a", encoding="utf-8") as file:
+        try:
+            fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Busy("an experiment is running on this cluster") from None
+        yield
+
+
+@contextlib.contextmanager
+def begin(folder: str, about: Row, source: bytes) -> Iterator[Run]:
+    """Create the directory of a run, and mark the run as alive until the context exits."""
+    started = datetime.now()
+    name = f"{started:%Y%m%d-%H%M%S}-{_file_name(about['experiment'])}"
+    for number in itertools.count(1):
+        path = directory(folder) / (name if number == 1 else f"{name}-{number}")
+        with contextlib.suppress(FileExistsError):
+            path.mkdir(mode=0o700)
+            break
+    with locked(path / "lock"):
+        (path / "experiment.yaml").write_bytes(source)
+        own = {"id": secrets.token_hex(6), "run": path.name, "started": f"{started:%F %T}"}
+        files.replace_json(path / "run.json", about | own)
+        yield Run(path)
+
+
+def _file_name(name: str) -> str:
+    return "".join(c if c.isascii() and (c.isalnum() or c in ".-") else "_" for c in name[:100])
+
+
+@contextlib.contextmanager
+def locked(path: Path) -> Iterator[None]:
+    """Hold the lock that `is_locked` reports."""
+    with path.open("a", encoding="utf-8") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield

@@ -1,0 +1,72 @@
+"""Finds the pods, components and addresses that a fault's target matches now."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import socket
+from collections.abc import Iterable, Mapping
+
+from actors.errors import ActorError
+from cluster.chaos import targets
+from cluster.chaos.components import Components
+from cluster.chaos.experiment import Target
+from cluster.client import Client
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+
+LOAD_LABELS = "app=load"
+
+
+class Selection:
+    """Methods raise ApiError and ClientError."""
+
+    def __init__(self, components: Components, client: Client) -> None:
+        self._components, self._client = components, client
+        self.load_namespace = ""
+
+    async def pods(self, target: Target) -> dict[str, Object]:
+        """Return the matching pods by name, or by namespace and name if several are searched."""
+        selector = target.pods
+        assert selector is not None
+        namespaces, labels = selector.namespaces or ("",), selector.labels
+        if selector.of_load:
+            namespaces = (self.load_namespace,) if self.load_namespace else ()
+            labels = ",".join(filter(None, (labels, LOAD_LABELS)))
+        found: list[Object] = []
+        for namespace in namespaces:
+            page = await self._client.list(
+                "pods", namespace, label_selector=labels, field_selector=selector.fields
+            )
+            found += page["items"]
+        is_by_node = target.zone or selector.node_labels
+        nodes = await self._zones_of_nodes(selector.node_labels) if is_by_node else None
+        return targets.fitting_pods(target, found, nodes)
+
+    async def components(self, target: Target) -> list[str]:
+        picture = self._components.picture()
+        zones = targets.zones(picture, await self._zones_of_nodes()) if target.zone else {}
+        return targets.fitting(target, picture, zones)
+
+    async def _zones_of_nodes(self, labels: str = "") -> Mapping[str, str]:
+        nodes = (await self._client.list("nodes", label_selector=labels))["items"]
+        return {meta.name(node): meta.zone(node) for node in nodes}
+
+
+async def external_addresses(given: Iterable[str]) -> list[str]:
+    """Resolve host names, and keep addresses and CIDRs. Raises ActorError."""
+    found: list[str] = []
+    for text in given:
+        try:
+            found.append(str(ipaddress.ip_network(text, strict=False)))
+        except ValueError:
+            found += await _resolve(text)
+    return found
+
+
+async def _resolve(host: str) -> list[str]:
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError) as error:
+        raise ActorError(f"cannot resolve the external target {host!r}: {error}") from None
+    return sorted({str(entry[4][0]) for entry in found})

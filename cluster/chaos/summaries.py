@@ -1,0 +1,121 @@
+"""Formats results as rows for a terminal and as JUnit XML. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from xml.etree import ElementTree
+
+from cluster.chaos import evidence
+from cluster.chaos.verdict import FAILED, UNDECIDED, Row
+
+_NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+FAULTS_SHOWN = 20
+
+
+def check_result(check: Row) -> str:
+    """Return whether a check held, in a few words. Results of older releases lack some keys."""
+    if not check.get("heldBefore", True):
+        return "did not hold before the faults"
+    if not check.get("heldAtEnd", True):
+        return "did not recover"
+    return "failed" if check["broken"] else "held"
+
+
+def fault_result(fault: Row) -> str:
+    """Return the evidence of a fault, or why there is none."""
+    parts = [evidence.describe(fault), fault["problem"]]
+    if fault.get("unaffected"):
+        parts.append(f"no effect was observed on {evidence.listed(fault['unaffected'])}")
+    return "; ".join(filter(None, parts))
+
+
+def objective_result(row: Row) -> str:
+    return {True: "met", False: "missed", None: "not measured"}[row["met"]]
+
+
+def rows(result: Row) -> Iterator[tuple[str, str]]:
+    """Yield the summary of a run as pairs of a label and a value."""
+    yield "verdict", result["verdict"] + (" (baseline, no faults)" * bool(result.get("baseline")))
+    yield from (("", reason) for reason in result["reasons"])
+    yield from (("warning", text) for text in result["warnings"])
+    for check in result["checks"]:
+        text = check_result(check)
+        if check["answers"]:
+            text += f"; {check['failures']} of {check['answers']} probes failed"
+        if check["failures"]:
+            text += f"; longest outage {check['longestOutageSeconds']} s"
+        yield "check", f"{check['name']}: {text}"
+    for fault in result["faults"][:FAULTS_SHOWN]:
+        what = f"{fault['action']} {evidence.listed(fault['targets'], 3)}".rstrip()
+        yield "fault", f"{what} at {fault['atSeconds']:.1f} s ({fault_result(fault)})"
+    if (more := len(result["faults"]) - FAULTS_SHOWN) > 0:
+        yield "", f"and {more} more faults"
+    if result["hasLoad"]:
+        yield from _load_rows(result)
+
+
+def _load_rows(result: Row) -> Iterator[tuple[str, str]]:
+    figures = result["figures"]
+    lost, recovery_s = figures["lostWrites"], figures["wholeAgainAfterSeconds"]
+    yield "control plane", ""
+    yield (
+        "  writes acknowledged",
+        f"{figures['acknowledgedWrites']} ({figures['writesPerSecond']}/s)",
+    )
+    yield "  writes lost", "unknown" if lost is None else str(lost)
+    yield "  outcome unknown", str(figures["unknownWrites"])
+    yield "  wrong responses", str(result["wrongAnswers"])
+    yield "  longest outage", f"{figures['longestOutageSeconds']} s"
+    yield "  latency p50, p99", f"{figures['p50Milliseconds']} ms, {figures['p99Milliseconds']} ms"
+    yield "  recovery time", "unknown" if recovery_s is None else f"{recovery_s} s"
+
+
+def junit(results: Sequence[Row]) -> bytes:
+    """Return one test suite for each run. Failed is a failure, and Undecided is an error."""
+    root = ElementTree.Element("testsuites", name="raykube")
+    for result in results:
+        name = _text(result["experiment"])
+        suite = ElementTree.SubElement(root, "testsuite", name=name)
+        suite.set("time", str(result["figures"].get("seconds") or 0))
+        suite.set("timestamp", result["started"].replace(" ", "T"))
+        properties = ElementTree.SubElement(suite, "properties")
+        ElementTree.SubElement(
+            properties, "property", name="command", value=_text(result["command"])
+        )
+        for title, outcome, message in _cases(result):
+            case = ElementTree.SubElement(suite, "testcase", classname=name, name=_text(title))
+            if outcome:
+                ElementTree.SubElement(case, outcome, message=_text(message)).text = _text(message)
+    for element in [root, *root]:
+        for count, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error")):
+            element.set(count, str(len(element.findall(f".//{tag}"))))
+    ElementTree.indent(root)
+    content: bytes = ElementTree.tostring(root, "utf-8", xml_declaration=True)
+    return content
+
+
+def _cases(result: Row) -> Iterator[tuple[str, str, str]]:
+    """Yield the title, the outcome's element (empty for a pass) and the message of each case."""
+    outcome = {FAILED: "failure", UNDECIDED: "error"}.get(result["verdict"], "")
+    yield "verdict", outcome, "\n".join(result["reasons"])
+    for check in result["checks"]:
+        outcome = "failure" if check["broken"] else "" if check["answers"] else "error"
+        yield f"check {check['name']}", outcome, f"{check_result(check)}: {check['lastProblem']}"
+    for row in result["objectives"]:
+        outcome = {True: "", False: "failure", None: "error"}[row["met"]]
+        message = (
+            f"{objective_result(row)}: {row['measured']} (limit: {row['limit']} {row['unit']})"
+        )
+        yield f"objective {row['name']}", outcome, message
+    doubts: dict[str, list[str]] = {}
+    for fault in result["faults"]:
+        title = f"fault {fault['place']} ({fault['action']}) took effect"
+        doubts.setdefault(title, []).extend(filter(None, [evidence.doubt(fault)]))
+    for title, found in doubts.items():
+        yield title, "error" if found else "", "\n".join(found[:FAULTS_SHOWN])
+
+
+def _text(text: str) -> str:
+    """Replace the characters that XML cannot contain, such as the escape codes of a command."""
+    return _NOT_XML.sub("\ufffd", text)
