@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
+import orjson
+
 from cluster.apiserver import encodings
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
@@ -81,10 +83,18 @@ class ResponseEncoder:
         if page.remaining:
             list_meta["remainingItemCount"] = page.remaining
         if self.wanted.shape == TABLE:
-            return self._encoded(200, self._table(map(Entry.decode, page.entries), list_meta))
+            return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:
-            return self._encoded(200, self._partial_list(page.entries, list_meta))
+            return self._list(self._partial_list(page.entries, list_meta), "items")
         return self._items([e.data for e in page.entries], list_meta)
+
+    def _list(self, obj: dict[str, Any], field: str) -> Response:
+        """Encode and free the items one by one: each call of orjson holds the GIL."""
+        if self.wanted.encoding == JSON:
+            items = obj.get(field) or []
+            for at, item in enumerate(items):
+                items[at] = orjson.Fragment(json_codec.encode(item))
+        return self._encoded(200, obj)
 
     def _items(self, items: Sequence[bytes], list_meta: dict[str, Any]) -> Response:
         head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (

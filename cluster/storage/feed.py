@@ -57,6 +57,10 @@ class Progress(Protocol):
 
     async def fresh(self) -> None: ...
 
+    async def fresh_below(self, prefix: str) -> int:
+        """Like `fresh`, for the keys with this prefix. Return the revision that they are at."""
+        ...
+
 
 class Feed:
     """`start` returns at once; `ready` is set while the caches follow the store."""
@@ -282,6 +286,10 @@ class Feed:
     async def fresh(self) -> None:
         """Wait until the caches hold everything that was written before this call."""
         await self.reach(await self.current_revision())
+
+    async def fresh_below(self, prefix: str) -> int:
+        await self.fresh()
+        return self.revision
 
     async def current_revision(self) -> int:
         """The store's, linearizable. A question asked before this call is not good enough."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 
 from cluster.machinery import status
 from cluster.machinery.keys import prefix_end
-from cluster.storage import continuation
+from cluster.storage import continuation, offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.continuation import LATEST, Continuation
 from cluster.storage.entry import Entry
@@ -70,16 +71,16 @@ class Lister:
             return await self._newest(asked, "")
         if asked.resource_version != "0" or self._feed.revision == 0:
             await self._feed.reach(int(asked.resource_version))
-        return self._from_cache(asked, "", self._feed.revision)
+        return await self._from_cache(asked, "", self._feed.revision)
 
     async def _newest(self, asked: ListOptions, after: str) -> Page:
         """As upstream: from the store if the cache is late."""
         try:
-            await self._feed.fresh()
+            revision = await self._feed.fresh_below(asked.selection.prefix)
         except status.ResourceVersionTooLarge:
             found = await self._store.range(b"\0", count_only=True)
             return await self._from_store(asked, found.revision, after)
-        return self._from_cache(asked, after, self._feed.revision)
+        return await self._from_cache(asked, after, revision)
 
     async def _continued(self, asked: ListOptions, token: Continuation) -> Page:
         after = asked.selection.prefix + token.key
@@ -91,7 +92,7 @@ class Lister:
         known = await self._is_known(revision)
         unchanged = known and self._cache.changed_revision <= revision
         if unchanged and await self._kept(revision):
-            return self._from_cache(asked, after, revision)
+            return await self._from_cache(asked, after, revision)
         try:
             return await self._from_store(asked, revision, after)
         except Compacted:
@@ -121,12 +122,11 @@ class Lister:
             return continuation.expired(after.removeprefix(asked.selection.prefix))
         return status.gone("The resourceVersion for the provided list is too old.")
 
-    def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
-        found = self._cache.select(asked.selection, after)
-        if not asked.limit:
-            return Page(revision, list(found))
-        entries = list(islice(found, asked.limit + 1))
-        if len(entries) <= asked.limit:
+    async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
+        selection = asked.selection
+        found = self._cache.entries(selection.prefix, after)
+        entries = await matching(selection, found, asked.limit + 1 if asked.limit else None)
+        if not asked.limit or len(entries) <= asked.limit:
             return Page(revision, entries)
         entries.pop()
         last = entries[-1].key
@@ -143,7 +143,7 @@ class Lister:
         entries: list[Entry] = []
         while True:
             found = await self._store.range(start, end, revision=revision, limit=size)
-            entries += filter(selection.matches, await self._entries(found.kvs))
+            entries += await matching(selection, await self._entries(found.kvs))
             full = asked.limit and len(entries) > asked.limit
             if full or not found.more or not found.kvs:
                 break
@@ -160,6 +160,18 @@ class Lister:
             self._cache.shown(kv.key.decode(), data, kv.mod_revision)
             for kv, data in zip(kvs, loaded, strict=True)
         ]
+
+
+async def matching(
+    selection: Selection, entries: Iterable[Entry], limit: int | None = None
+) -> list[Entry]:
+    """Return the first entries that match. A costly selector is matched in a worker thread."""
+    if selection.is_costly:
+        found = islice(filter(selection.matches, [*entries]), limit)
+        return await offload.in_thread(partial(list, found))
+    return list(
+        islice(filter(selection.matches, entries) if selection.selective else entries, limit)
+    )
 
 
 def _token(asked: ListOptions, revision: int, last: str) -> str:

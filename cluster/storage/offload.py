@@ -5,7 +5,8 @@ A request is marked as large when it meets a large body or object (`account`). F
 change objects that belong to its request, but must not use seams, asyncio or the watch cache.
 
 Each user occupies at most one worker thread, and has at most one huge write in progress. The
-second rule bounds the memory that one user's decoded objects take.
+second rule bounds the memory that one user's decoded objects take. Huge writes have separate
+threads, so that they cannot occupy the threads that other large requests need.
 """
 
 from __future__ import annotations
@@ -24,12 +25,13 @@ from cluster.machinery.codec import json_codec
 T = TypeVar("T")
 P = ParamSpec("P")
 
-THREADS = 4
+THREADS, HUGE_THREADS = 8, 4
 LARGE_BYTES, LARGE_TOKENS = 64 * 1024, 4000
 """JSON below both limits is processed within tens of milliseconds, whatever it contains."""
 HUGE_BYTES = 256 * 1024
 
 _threads = ComputeThreads(THREADS, "offload")
+_huge_threads = ComputeThreads(HUGE_THREADS, "offload-huge")
 _locks: WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str, str], asyncio.Lock]
 _locks = WeakValueDictionary()
 
@@ -57,6 +59,10 @@ class Scope:
         self._may_reserve = False  # A task that the request started may outlive it.
         if self._huge_write is not None:
             self._huge_write.release()
+
+    @property
+    def is_huge(self) -> bool:
+        return self._huge_write is not None
 
     async def reserve(self) -> None:
         """Wait for the user's other huge writes, and block new ones until this scope exits."""
@@ -152,7 +158,8 @@ async def in_thread(work: Callable[[], T]) -> T:
             future.exception()  # After a cancellation no caller retrieves `Interrupted`.
 
     await turn.acquire()
-    running = asyncio.get_running_loop().run_in_executor(_threads, computation)
+    threads = _huge_threads if scope is not None and scope.is_huge else _threads
+    running = asyncio.get_running_loop().run_in_executor(threads, computation)
     running.add_done_callback(finished)
     try:
         return await asyncio.shield(running)

@@ -9,6 +9,7 @@ from cluster.machinery import keys, quota, resources
 from cluster.machinery.meta import Object
 from cluster.machinery.quota import Beside
 from cluster.storage.cache import ResourceCache
+from cluster.storage.entry import Entry
 
 
 class QuotaDevices:
@@ -26,17 +27,28 @@ class QuotaDevices:
         return (self._pods, self._claims) if len(self._classes) else (self._pods,)
 
     def beside(self, namespace: str) -> Beside | None:
-        """None if no claim can count for an extended resource."""
+        """Return None if no claim can count for an extended resource.
+
+        The result holds a snapshot of the caches, so a worker thread may use it.
+        """
         if not len(self._classes):
             return None
 
+        pod_entries, claim_entries = (
+            [*each.entries(keys.prefix(each.resource, namespace))]
+            for each in (self._pods, self._claims)
+        )
+
         @cache
         def claims() -> list[Object]:
-            prefix = keys.prefix(self._claims.resource, namespace)
-            return [entry.decode() for entry in self._claims.entries(prefix)]
+            return [entry.decode() for entry in claim_entries]
+
+        @cache
+        def pods() -> dict[str, Entry]:
+            return {entry.fields["metadata.name"]: entry for entry in pod_entries}
 
         def find_pod(name: str) -> Object | None:
-            entry = self._pods.get(keys.key(self._pods.resource, namespace, name))
+            entry = pods().get(name)
             return None if entry is None else entry.decode()
 
         found = [entry.decode() for entry in self._classes.entries("")]

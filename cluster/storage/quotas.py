@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -143,8 +144,7 @@ class Quotas:
             return used
 
         size_bytes = sum(len(entry.data) for objects in entries.values() for entry in objects)
-        # `beside` reads the watch cache, which a worker thread must not do.
-        return await offload.compute_if(beside is None and size_bytes > offload.LARGE_BYTES, total)
+        return await offload.compute_if(size_bytes > offload.LARGE_BYTES, total)
 
     async def _count(
         self, write: _Write, stored: bytes, revision: int, cache: ResourceCache
@@ -154,7 +154,7 @@ class Quotas:
         if write.beside is None:
             delta = await offload.compute(_limited_delta, write, found, hard)
         else:
-            delta = _limited_delta(write, found, hard)
+            delta = await offload.in_thread(partial(_limited_delta, write, found, hard))
         if not any(amount > 0 for amount in delta.values()):
             delta = {name: amount for name, amount in delta.items() if name in used}
             if not delta:

@@ -156,7 +156,7 @@ class Registry:
         """The object's bytes: the newest, or at least as new as `resource_version`."""
         if resource_version in ("", None):
             try:
-                await self._env.feed.fresh()
+                await self._env.feed.fresh_below(self.key(namespace, name))
             except status.ResourceVersionTooLarge:  # the cache is late
                 return await self._newest(namespace, name)
         elif resource_version != "0":

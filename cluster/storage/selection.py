@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from cluster.machinery.selectors import FieldSelector, LabelSelector, Requirement
 from cluster.storage.entry import Change, Entry, EventType
 
+INLINE_LABELS_MAX = 32
+
 
 class _Constraint:
     """All requirements on the value of one label or field, merged."""
@@ -72,6 +74,11 @@ class Selection:
         object.__setattr__(self, "_required", required)
         object.__setattr__(self, "_by_label", _merged(labels))
         object.__setattr__(self, "_by_field", _merged(on_fields))
+
+    @property
+    def is_costly(self) -> bool:
+        """Whether one match can take too many steps for the event loop."""
+        return len(self._by_label) > INLINE_LABELS_MAX
 
     def matches(self, entry: Entry) -> bool:
         for path, constraint in self._by_field.items():

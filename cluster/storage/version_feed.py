@@ -152,6 +152,14 @@ class VersionFeed:
         await self._feed.fresh()
         await self._caught_up(self._feed.revision)
 
+    async def fresh_below(self, prefix: str) -> int:
+        """Do not wait for the conversion or defaulting of objects that the reader cannot see."""
+        await self._feed.fresh()
+        if not self._anew and not any(key.startswith(prefix) for key, _, _ in self._waiting):
+            return self._feed.revision
+        await self._caught_up(self._feed.revision)
+        return self.revision
+
     async def reach(self, revision: int) -> None:
         await self._feed.reach(revision)
         await self._caught_up(revision)

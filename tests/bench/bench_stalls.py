@@ -3,9 +3,9 @@
 usage: scripts/bench stalls [--scale 1.0] [WORD...]
 
 One API server process runs over one store member. While each request is in progress, a second
-user sends consistent GETs back to back. The result is the slowest GET, and the most CPU time that
-the server process used during one GET, which does not depend on the load of the host.
-WORD selects the cases whose names contain it.
+user sends consistent GETs, or the case's own probe, back to back. The result is the slowest probe,
+and the most CPU time that the server process used during one probe, which does not depend on the
+load of the host. WORD selects the cases whose names contain it, such as "threads:".
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import http.client
 import ssl
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -36,6 +36,14 @@ THINGS = "/apis/example.com/v1/namespaces/default/things"
 QUOTAS = "/api/v1/namespaces/default/resourcequotas"
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 OPENAPI_PROTOBUF = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
+ADMISSION, RBAC = "admissionregistration.k8s.io/v1", "rbac.authorization.k8s.io/v1"
+SECRETS = "/api/v1/namespaces/default/secrets"
+ON_SECRETS = {
+    "apiGroups": [""],
+    "apiVersions": ["v1"],
+    "operations": ["*"],
+    "resources": ["secrets"],
+}
 
 Count = Callable[[int], range]
 
@@ -48,6 +56,12 @@ class Case(NamedTuple):
     media_type: str = JSON
     repeat: int = 1
     until_found: bool = False
+    users: int = 1
+    """How many users send the request at the same time."""
+    probe: Case | None = None
+    """What the second client sends instead of a GET of a Namespace."""
+    watches: Sequence[str] = ()
+    """The paths of watches that the first user keeps open meanwhile."""
 
 
 def named(kind: str, name: str, api_version: str = "v1", **fields: Any) -> dict[str, Any]:
@@ -74,6 +88,10 @@ def cases(scale: float) -> Iterator[Case]:
         return range(int(full * scale))
 
     for group in (object_cases, selector_cases, quota_cases, definition_cases, policy_cases):
+        yield from group(count)
+    for group in (thread_cases, reader_cases, admission_cases, role_cases):
+        yield from group(count)
+    for group in (device_cases, cache_cases, label_cases):
         yield from group(count)
 
 
@@ -161,14 +179,155 @@ def definition_cases(count: Count) -> Iterator[Case]:
 
 
 def policy_cases(count: Count) -> Iterator[Case]:
-    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["secrets"]}
     spec = {
-        "matchConstraints": {"resourceRules": [rule]},
+        "matchConstraints": {"resourceRules": [ON_SECRETS]},
         "validations": [{"expression": f"object.metadata.name != 'n{n}'"} for n in count(10_000)],
     }
     policy = named("ValidatingAdmissionPolicy", "p", "admissionregistration.k8s.io/v1", spec=spec)
     yield Case("policy: many expressions", "POST", POLICIES, dumps(policy))
     yield Case("policy: next write", "POST", MAPS, dumps(named("ConfigMap", "after-policy")))
+
+
+def dry_run(size_bytes: int = 0) -> Case:
+    """Return a write that passes through admission, for use as a probe."""
+    body = dumps(named("ConfigMap", "probe", data={"a": "x" * size_bytes}))
+    return Case("probe", "POST", f"{MAPS}?dryRun=All", body)
+
+
+def namespace(group: str) -> Case:
+    return Case(
+        f"{group}: namespace", "POST", "/api/v1/namespaces", dumps(named("Namespace", group))
+    )
+
+
+def thread_cases(count: Count) -> Iterator[Case]:
+    keys = named("ConfigMap", "threads", data={f"k{n:x}": "" for n in count(150_000)})
+    busy = Case("", "POST", f"{MAPS}?dryRun=All", yaml_codec.encode(keys), YAML, users=4)
+    yield busy._replace(name="threads: four users, small probe")
+    yield busy._replace(name="threads: four users, probe of 100 kB", probe=dry_run(100_000))
+
+
+def reader_cases(count: Count) -> Iterator[Case]:
+    path = "/apis/example.com/v1/namespaces/{}/reads"
+    item = {"type": "object", "properties": {"a": {"type": "string", "default": "x"}}}
+    fields = {"items": {"type": "array", "items": item}}
+    yield namespace("readers")
+    yield Case("readers: CRD", "POST", CRDS, definition("Read", fields))
+    yield Case("readers: wait", "GET", path.format("default"), until_found=True)
+    small = dumps(named("Read", "small", "example.com/v1"))
+    yield Case("readers: small object", "POST", path.format("default"), small)
+    for verb, suffix in (("get", "/small"), ("list", "")):
+        large = dumps(named("Read", verb, "example.com/v1", items=[{}] * len(count(200_000))))
+        probe = Case("probe", "GET", path.format("default") + suffix)
+        name = f"readers: {verb} during defaulting"
+        yield Case(name, "POST", path.format("readers"), large, probe=probe)
+
+
+def admission_cases(count: Count) -> Iterator[Case]:
+    def hook(number: int) -> dict[str, Any]:
+        expression = f"object.metadata.name == 'n{number}-{{}}'"
+        return {
+            "name": f"h{number}.example.com",
+            "clientConfig": {"service": {"namespace": "default", "name": "none"}},
+            "rules": [ON_SECRETS],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "matchConditions": [
+                {"name": f"c{n}", "expression": expression.format(n)} for n in range(64)
+            ],
+        }
+
+    hooks = f"/apis/{ADMISSION}/validatingwebhookconfigurations"
+    many = named(
+        "ValidatingWebhookConfiguration", "w", ADMISSION, webhooks=[*map(hook, count(300))]
+    )
+    write = Case("", "POST", f"{SECRETS}?dryRun=All", dumps(named("Secret", "s")))
+    yield Case("admission: many matchConditions", "POST", hooks, dumps(many), probe=dry_run())
+    yield write._replace(name="admission: match the conditions", probe=dry_run())
+    yield Case("admission: delete the webhooks", "DELETE", f"{hooks}/w")
+
+    parameters = named("ConfigMap", "", data={f"k{n:x}": "" for n in count(150_000)})
+    parameters["metadata"] = {"generateName": "parameters-", "labels": {"parameters": "yes"}}
+    yield Case("admission: large parameters", "POST", MAPS, dumps(parameters), repeat=6)
+    spec = {
+        "matchConstraints": {"resourceRules": [ON_SECRETS]},
+        "validations": [{"expression": "true"}],
+    }
+    kind = {"paramKind": {"apiVersion": "v1", "kind": "ConfigMap"}}
+    policy = named("ValidatingAdmissionPolicy", "q", ADMISSION, spec=spec | kind)
+    yield Case("admission: policy", "POST", POLICIES, dumps(policy))
+    selected = {
+        "selector": {"matchLabels": {"parameters": "yes"}},
+        "parameterNotFoundAction": "Deny",
+    }
+    bound = {"policyName": "q", "validationActions": ["Deny"], "paramRef": selected}
+    binding = named("ValidatingAdmissionPolicyBinding", "q", ADMISSION, spec=bound)
+    yield Case("admission: binding", "POST", f"{POLICIES[:-3]}ybindings", dumps(binding))
+    yield write._replace(name="admission: read the parameters")
+
+
+def role_cases(count: Count) -> Iterator[Case]:
+    path = f"/apis/{RBAC}/namespaces/default"
+    rules = [{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{n}"]} for n in count(50_000)]
+    yield Case(
+        "roles: many rules", "POST", f"{path}/roles", dumps(named("Role", "r", RBAC, rules=rules))
+    )
+    subjects = [{"kind": "User", "name": f"u{n}"} for n in count(80_000)]
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "r"}
+    binding = named("RoleBinding", "r", RBAC, roleRef=role, subjects=subjects)
+    yield Case("roles: many subjects", "POST", f"{path}/rolebindings", dumps(binding))
+    asked = {
+        "user": "u0",
+        "resourceAttributes": {"namespace": "default", "verb": "get", "resource": "x"},
+    }
+    review = named("SubjectAccessReview", "", "authorization.k8s.io/v1", spec=asked)
+    reviews = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
+    yield Case("roles: search the rules", "POST", reviews, dumps(review))
+
+
+def device_cases(count: Count) -> Iterator[Case]:
+    api, path = "resource.k8s.io/v1", "/api/v1/namespaces/devices"
+    gpus = named("DeviceClass", "gpu", api, spec={"extendedResourceName": "example.com/gpu"})
+    yield namespace("devices")
+    yield Case("devices: class", "POST", f"/apis/{api}/deviceclasses", dumps(gpus))
+    limits = {"limits": {"example.com/gpu": "1"}}
+    containers = [{"name": f"c{n}", "image": "i", "resources": limits} for n in count(10_000)]
+    pod = named("Pod", "", spec={"containers": containers}) | {"metadata": {"generateName": "p"}}
+    yield Case("devices: large pods", "POST", f"{path}/pods", dumps(pod), repeat=4)
+    hard = dumps(quota("gpus", {"requests.example.com/gpu": "1"}))
+    yield Case("devices: quota", "POST", f"{path}/resourcequotas", hard)
+    small = named("Pod", "small", spec={"containers": containers[:1]})
+    yield Case("devices: recount the quota", "POST", f"{path}/pods", dumps(small))
+
+
+def cache_cases(count: Count) -> Iterator[Case]:
+    labels = {"name": "labels", "labels": {f"{n:x}": "" for n in count(240_000)}}
+    yield Case("cache: many labels", "POST", MAPS, dumps({"metadata": labels}))
+    container = {"name": "c", "image": "i", "env": [{"name": "a"}] * len(count(200_000))}
+    pod = named("Pod", "cache", spec={"containers": [container]})
+    yield Case("cache: selectable fields", "POST", PODS, dumps(pod))
+    target = {"type": "Utilization", "averageUtilization": 1}
+    metrics = [{"type": "Resource", "resource": {"name": "m", "target": target}}]
+    scaled = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}
+    spec = {"scaleTargetRef": scaled, "maxReplicas": 1, "metrics": metrics * len(count(29_000))}
+    scaler = named("HorizontalPodAutoscaler", "cache", "autoscaling/v2", spec=spec)
+    path = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
+    yield Case("cache: two versions", "POST", path, dumps(scaler))
+
+
+def label_cases(count: Count) -> Iterator[Case]:
+    path, keys = "/api/v1/namespaces/labels/configmaps", [f"k{n}" for n in count(10_000)]
+    labelled = dumps({"metadata": {"generateName": "l-", "labels": dict.fromkeys(keys, "")}})
+    query = f"{path}?labelSelector={','.join(f'{key}!=x' for key in keys)}"
+    yield namespace("labels")
+    yield Case("labels: create objects", "POST", path, labelled, repeat=len(count(150)))
+    yield Case("labels: list", "GET", query, b"", TABLE)
+    yield Case(
+        "labels: watch from the start", "GET", f"{query}&watch=1&timeoutSeconds=1", b"", TABLE
+    )
+    watch = f"{query},!w{{}}&watch=1&sendInitialEvents=false&resourceVersionMatch=NotOlderThan"
+    watches = [watch.format(n) for n in count(100)]
+    yield Case("labels: write with many watches", "POST", path, labelled, watches=watches)
 
 
 def connect(servers: ServerProcesses, name: str) -> http.client.HTTPSConnection:
@@ -194,20 +353,31 @@ def send(connection: http.client.HTTPSConnection, case: Case) -> tuple[int, int]
 
 def measure(servers: ServerProcesses, case: Case) -> None:
     cpu_clock = (~servers.pid("a0") << 3) | 2  # Linux's CPU clock of another process.
-    first, second = connect(servers, "first"), connect(servers, "second")
-    probe = Case("probe", "GET", "/api/v1/namespaces/default")
+    senders = [connect(servers, f"first-{n}") for n in range(case.users)]
+    second = connect(servers, "second")
+    watchers = [connect(servers, "first-0") for _ in case.watches]
+    streams = []
+    for watcher, path in zip(watchers, case.watches, strict=True):
+        watcher.request("GET", path)
+        streams.append(watcher.getresponse())
+        assert streams[-1].status == 200
+    probe = case.probe or Case("probe", "GET", "/api/v1/namespaces/default")
     send(second, probe)
     delay_s = cpu_s = 0.0
-    with ThreadPoolExecutor(1) as pool:
-        sent, end_s = pool.submit(send, first, case), float("inf")
+    with ThreadPoolExecutor(case.users) as pool:
+        sent, end_s = [pool.submit(send, each, case) for each in senders], float("inf")
         while (start_s := time.monotonic()) < end_s:
             start_cpu_s = time.clock_gettime(cpu_clock)
-            assert send(second, probe)[0] == 200
+            assert send(second, probe)[0] in (200, 201)
             delay_s = max(delay_s, time.monotonic() - start_s)
             cpu_s = max(cpu_s, time.clock_gettime(cpu_clock) - start_cpu_s)
-            if sent.done():  # The watch cache may still be processing the object.
+            if all(
+                each.done() for each in sent
+            ):  # The watch cache may still be processing the object.
                 end_s = min(end_s, start_s + 0.5)
-    code, size = sent.result()
+    for each in (*streams, *watchers):
+        each.close()
+    code, size = max(each.result() for each in sent)
     facts = {"status": code, "request_bytes": len(case.body), "response_bytes": size}
     tell(case.name, "s", delay_s, None, server_cpu_s=round(cpu_s, 3), **facts)
 

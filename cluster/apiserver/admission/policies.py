@@ -23,6 +23,7 @@ from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.offload import Deferred
 
@@ -155,6 +156,11 @@ def binding(obj: Object) -> Binding:
     )
 
 
+async def _decoded(objects: Sequence[bytes]) -> list[Object]:
+    large = sum(map(len, objects)) > offload.LARGE_BYTES
+    return await offload.compute_if(large, lambda: [json_codec.loads(each) for each in objects])
+
+
 class Parameters:
     """Finds the objects that a binding refers to, built-in or custom, in the caches."""
 
@@ -210,9 +216,9 @@ class Parameters:
         if ref.get("name"):
             entry = registry.cache.get(registry.key(namespace, ref["name"]))
             if entry is not None:
-                return [entry.decode()]
+                return await _decoded([entry.data])
             try:
-                return [json_codec.decode(await registry.get(namespace, ref["name"]))]
+                return await _decoded([await registry.get(namespace, ref["name"])])
             except ApiError as error:
                 if error.reason != "NotFound":
                     raise
@@ -222,4 +228,4 @@ class Parameters:
         except BadRequest as error:
             raise Misconfigured(str(error)) from error
         entries = registry.cache.entries(keys.prefix(served.resource, namespace))
-        return [entry.decode() for entry in entries if selector.matches(entry.labels)]
+        return await _decoded([entry.data for entry in entries if selector.matches(entry.labels)])

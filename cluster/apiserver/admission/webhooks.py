@@ -6,6 +6,7 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from actors.seams import Seams
@@ -28,6 +29,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.patch import json_patch
 from cluster.machinery.resources import Resource
 from cluster.storage.cache import ResourceCache
+from cluster.storage.offload import Deferred
 
 T = TypeVar("T")
 FindForm = Callable[[Resource], Kind | None]
@@ -45,7 +47,8 @@ class Hook:
     index: int
     raw: Mapping[str, Any]
     matcher: Matcher
-    conditions: Conditions
+    conditions: Deferred[Conditions]
+    """Compiled for the first write that the matcher selects."""
 
     @property
     def name(self) -> str:
@@ -57,10 +60,15 @@ class Hook:
         return bool(self.raw.get("failurePolicy", "Fail") != "Ignore")
 
 
+def _conditions(raw: Mapping[str, Any]) -> Deferred[Conditions]:
+    large = bool(raw.get("matchConditions"))
+    return Deferred(partial(evaluation.conditions, raw), large=large)
+
+
 def hooks(configuration: Object) -> Sequence[Hook]:
     name = configuration["metadata"]["name"]
     return [
-        Hook(name, index, raw, matching.matcher(raw), evaluation.conditions(raw))
+        Hook(name, index, raw, matching.matcher(raw), _conditions(raw))
         for index, raw in enumerate(configuration.get("webhooks") or ())
     ]
 
@@ -89,10 +97,11 @@ class Caller:
         if form is None:
             return None
         shown = await versions.shown(review, form)
-        if not hook.conditions.named:
+        conditions = await hook.conditions.get()
+        if not conditions.named:
             return shown
         try:
-            held = await hook.conditions.hold(Evaluation(review, self._parts.authorizer, shown))
+            held = await conditions.hold(Evaluation(review, self._parts.authorizer, shown))
         except CelError as error:
             if hook.fails:
                 raise status.forbidden(review.resource, review.name, str(error)) from error

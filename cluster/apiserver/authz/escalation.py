@@ -77,7 +77,7 @@ class EscalationCheck:
     async def _refuse_missing(
         self, review: Review, asked: Sequence[Mapping[str, Any]], namespace: str
     ) -> None:
-        held = list(self._rbac.rules(review.user, namespace))
+        held = await self._rbac.rules(review.user, namespace)
         # A short rule can expand to billions of combinations of verbs, resources and names.
         missing = await offload.in_thread(partial(rules.uncovered, asked, held))
         if not missing:

@@ -2,12 +2,16 @@
 
 Bindings are indexed by subject, so a request costs nothing for the bindings of others. What was
 found out for (user, namespace, verb, resource) is remembered until a role or binding changes.
+
+A large role or binding grants nothing until a worker thread has parsed it. Roles only add
+permissions, so a request waits for that only if the others do not allow it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from cluster.apiserver.authn import account_users
@@ -17,6 +21,7 @@ from cluster.apiserver.authz.attributes import ALLOW, NONE, Attributes, Decision
 from cluster.apiserver.authz.cache_cursor import CacheCursor, CacheCursors
 from cluster.apiserver.authz.rules import Rule
 from cluster.machinery import keys
+from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Entry
 
@@ -40,6 +45,15 @@ class Grant:
     """How messages name it, and the role."""
 
 
+_Parsed = Grant | tuple[Rule, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Unparsed:
+    namespace: str
+    parsed: offload.Deferred[_Parsed]
+
+
 class RoleIndex:
     """Roles by key, grants by subject. `catch_up` before each use; it costs little."""
 
@@ -49,6 +63,7 @@ class RoleIndex:
         self._rules: dict[str, tuple[Rule, ...]] = {}
         self._grants: dict[str, Grant] = {}
         self._by_subject: dict[Subject, dict[str, Grant]] = {}
+        self._unparsed: dict[str, _Unparsed] = {}
         self._follows = CacheCursors(
             *(self._follow_roles(caches[plural]) for plural in ("roles", "clusterroles")),
             *(self._follow_grants(caches[plural]) for plural in ("rolebindings", KINDS[3])),
@@ -58,8 +73,8 @@ class RoleIndex:
         start = keys.prefix(cache.resource)
 
         def clear() -> None:
-            for key in [key for key in self._rules if key.startswith(start)]:
-                del self._rules[key]
+            for key in [key for key in (*self._rules, *self._unparsed) if key.startswith(start)]:
+                self._drop_role(key)
 
         return CacheCursor(cache, self._put_role, lambda key: self._drop_role(key), clear)
 
@@ -67,7 +82,7 @@ class RoleIndex:
         start = keys.prefix(cache.resource)
 
         def clear() -> None:
-            for key in [key for key in self._grants if key.startswith(start)]:
+            for key in [key for key in (*self._grants, *self._unparsed) if key.startswith(start)]:
                 self._drop_grant(key)
 
         return CacheCursor(cache, self._put_grant, self._drop_grant, clear)
@@ -77,19 +92,46 @@ class RoleIndex:
         return self._follows.catch_up()
 
     def _put_role(self, entry: Entry) -> None:
-        self._rules[entry.key] = rules.parse_all(entry.decode())
+        self._drop_role(entry.key)
+        self._put(entry, lambda: rules.parse_all(entry.decode()))
+
+    def _put(self, entry: Entry, parse: Callable[[], _Parsed]) -> None:
+        if len(entry.data) <= offload.LARGE_BYTES:
+            self._add(entry.key, parse())
+        else:
+            namespace = entry.fields["metadata.namespace"]
+            self._unparsed[entry.key] = _Unparsed(namespace, offload.Deferred(parse))
+
+    def _add(self, key: str, parsed: _Parsed) -> None:
+        if not isinstance(parsed, Grant):
+            self._rules[key] = parsed
+            return
+        self._grants[key] = parsed
+        for subject in parsed.subjects:
+            self._by_subject.setdefault(subject, {})[key] = parsed
+
+    def unparsed(self, namespace: str) -> list[str]:
+        """Return the keys of the large objects that may grant more in this namespace."""
+        return [key for key, each in self._unparsed.items() if each.namespace in ("", namespace)]
+
+    async def parse(self, key: str) -> None:
+        """Add a large object, unless it changes meanwhile."""
+        if (waiting := self._unparsed.get(key)) is not None:
+            parsed = await waiting.parsed.get()
+            if self._unparsed.get(key) is waiting:
+                del self._unparsed[key]
+                self._add(key, parsed)
 
     def _drop_role(self, key: str) -> None:
+        self._unparsed.pop(key, None)
         self._rules.pop(key, None)
 
     def _put_grant(self, entry: Entry) -> None:
         self._drop_grant(entry.key)
-        grant = self._grant(entry)
-        self._grants[entry.key] = grant
-        for subject in grant.subjects:
-            self._by_subject.setdefault(subject, {})[entry.key] = grant
+        self._put(entry, partial(self._grant, entry))
 
     def _drop_grant(self, key: str) -> None:
+        self._unparsed.pop(key, None)
         grant = self._grants.pop(key, None)
         for subject in grant.subjects if grant else ():
             held = self._by_subject[subject]
@@ -141,12 +183,25 @@ class RbacAuthorizer:
         self._remembered: dict[Any, tuple[frozenset[str] | None, str]] = {}
 
     async def decide(self, asked: Attributes) -> Decision:
+        while True:
+            self._catch_up()
+            names, reason = self._permitted(asked)
+            if names is not None and (not names or asked.name in names):
+                return Decision(ALLOW, f"RBAC: {reason}")
+            if not await self._parse_large(asked.namespace):
+                return NONE
+
+    def _catch_up(self) -> None:
         if self._index.catch_up():
             self._remembered.clear()
-        names, reason = self._permitted(asked)
-        if names is None or (names and asked.name not in names):
-            return NONE
-        return Decision(ALLOW, f"RBAC: {reason}")
+
+    async def _parse_large(self, namespace: str) -> bool:
+        """Return whether there was anything to parse."""
+        unparsed = self._index.unparsed(namespace)
+        for key in unparsed:
+            await self._index.parse(key)
+            self._remembered.clear()
+        return bool(unparsed)
 
     def _permitted(self, asked: Attributes) -> tuple[frozenset[str] | None, str]:
         """The names that may be asked for (ANY_NAME: all), None for nothing at all."""
@@ -172,9 +227,11 @@ class RbacAuthorizer:
                 shown = shown or f"{grant.shown} to {_who(grant, asked.user)}"
         return (frozenset(names) or None), shown
 
-    def rules(self, user: User, namespace: str) -> list[Rule]:
+    async def rules(self, user: User, namespace: str) -> list[Rule]:
         """Everything that the user's bindings permit in a namespace ("": in the cluster)."""
-        self._index.catch_up()
+        self._catch_up()
+        while await self._parse_large(namespace):
+            self._catch_up()
         held: list[Rule] = []
         for grant in self._index.grants(user, namespace):
             held += self._index.rules_of(grant)

@@ -138,7 +138,7 @@ class Reviews:
         namespace = asked.spec.get("namespace")
         if not namespace:
             raise status.bad_request("no namespace on request")
-        held = self._rbac.rules(asked.user, namespace)
+        held = await self._rbac.rules(asked.user, namespace)
         return {
             "resourceRules": [_resource_rule(rule) for rule in held if rule.resources],
             "nonResourceRules": [_path_rule(rule) for rule in held if rule.paths],

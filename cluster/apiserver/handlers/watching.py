@@ -18,7 +18,8 @@ from cluster.machinery import status
 from cluster.machinery.status import ApiError
 from cluster.storage import offload
 from cluster.storage.entry import Entry
-from cluster.storage.listing import NOT_OLDER
+from cluster.storage.listing import NOT_OLDER, matching
+from cluster.storage.selection import Selection
 from cluster.storage.watcher import Batch, Watcher, pieces
 from cluster.streaming import websocket
 
@@ -67,13 +68,16 @@ async def _plan(call: Call) -> Session:
     parameters.check_version(version)
     initial = _initial_events(call)
     selection = await offload.compute(parameters.selection, call)
+    costly = selection if selection.is_costly else None
+    if costly is not None:
+        selection = Selection(selection.prefix)
     if initial or (initial is None and version in ("", "0")):
         await _reach(call, version)
         entries = list(call.registry.cache.select(selection))
         revision = call.served.progress.revision
     else:
         entries, revision = [], int(version or call.served.progress.revision)
-    session = Session(call, encoder, entries, revision, bool(initial))
+    session = Session(call, encoder, entries, revision, bool(initial), costly)
     try:
         session.watcher = call.registry.cache.watch(
             selection, revision, session.deliver, session.end, session.ready
@@ -118,7 +122,10 @@ class Session:
         entries: Sequence[Entry],
         revision: int,
         marked: bool,
+        costly: Selection | None = None,
     ) -> None:
+        """`costly`: a selection that the session matches in a worker thread."""
+        self._costly = costly
         self.encoder, self.call = encoder, call
         self._entries = entries
         self._holds = 0
@@ -145,7 +152,7 @@ class Session:
 
     def deliver(self, batch: Batch) -> None:
         assert self._stream is not None
-        if self.encoder.transcodes and batch.size_bytes > INLINE_BYTES:
+        if self._costly or (self.encoder.transcodes and batch.size_bytes > INLINE_BYTES):
             self._encoding = True
             self._large.put_nowait(batch)
         else:
@@ -165,7 +172,12 @@ class Session:
         assert self._stream is not None
         while True:
             batch = await self._large.get()
-            self._stream.write_chunks(await offload.in_thread(partial(self._frames, batch)))
+            if self._costly is not None:
+                changes = [change for _, change in batch.selected]
+                chosen = await offload.in_thread(partial(self._costly.chosen, changes))
+                batch = Batch(chosen, batch.revision)
+            if batch.selected:
+                self._stream.write_chunks(await offload.in_thread(partial(self._frames, batch)))
             self._encoding = False
             self._resume()
 
@@ -213,6 +225,8 @@ class Session:
             self.watcher.resume()
 
     async def _send_initial(self, stream: Stream) -> None:
+        if self._costly is not None:
+            self._entries = await matching(self._costly, self._entries)
         for entries in pieces(self._entries, lambda entry: len(entry.data)):
             large = self.encoder.transcodes and sum(len(e.data) for e in entries) > INLINE_BYTES
             stream.write_chunks(await offload.compute_if(large, self._initial_frames, entries))

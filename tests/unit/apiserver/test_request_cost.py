@@ -8,8 +8,9 @@ import json
 import random
 import ssl
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,14 +18,20 @@ import yaml
 from api_fixture import RunningApi
 from patience import eventually, seconds
 
+from actors.seams import system_seams
 from actors.simulation.loop import VirtualLoop
 from cluster.apiserver import bodies
 from cluster.machinery import limits, selectors
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.codec.yaml_scalars import Dumper
 from cluster.machinery.errors import BadRequest, TooLarge
+from cluster.machinery.resources import find
+from cluster.machinery.status import ApiError, bad_request
 from cluster.storage import encoding, entry, offload
+from cluster.storage.cache import ResourceCache
 from cluster.storage.selection import Selection
+from cluster.storage.stored_form import StoredForm
+from cluster.storage.version_feed import VersionFeed
 
 PODS, MAPS = "/api/v1/namespaces/default/pods", "/api/v1/namespaces/default/configmaps"
 
@@ -207,6 +214,68 @@ def test_a_table_watch_delivers_large_and_small_events_in_order(api: RunningApi)
     body = api.raw("GET", path, None, {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})[2]
     events = [json.loads(line)["object"] for line in body.splitlines()]
     assert [event["rows"][0]["cells"][0] for event in events] == ["first", "second"]
+
+
+def test_a_costly_selector_selects_the_same_in_lists_and_watches(api: RunningApi) -> None:
+    query = f"{MAPS}?labelSelector=costly=yes," + ",".join(f"!k{n}" for n in range(100))
+
+    def watched(parameters: str) -> list[tuple[str, str]]:
+        lines = api.raw("GET", f"{query}&watch=1&timeoutSeconds=2{parameters}")[2].splitlines()
+        return [(e["type"], e["object"]["metadata"]["name"]) for e in map(json.loads, lines)]
+
+    since = api.json("GET", query)[1]["metadata"]["resourceVersion"]
+    for name, more in (("c1", {}), ("c2", {"k7": ""}), ("c3", {}), ("c4", {})):
+        api.json("POST", MAPS, {"metadata": {"name": name, "labels": {"costly": "yes"} | more}})
+    api.json("PUT", f"{MAPS}/c4", {"metadata": {"name": "c4"}})
+    first = api.json("GET", f"{query}&limit=1")[1]
+    rest = api.json("GET", f"{query}&continue={first['metadata']['continue']}")[1]
+    assert [each["metadata"]["name"] for each in first["items"] + rest["items"]] == ["c1", "c3"]
+    added = [("ADDED", "c1"), ("ADDED", "c3")]
+    assert watched("") == added
+    assert watched(f"&resourceVersion={since}") == [*added, ("ADDED", "c4"), ("DELETED", "c4")]
+
+
+def test_large_roles_and_bindings_grant_and_revoke_permissions(api: RunningApi) -> None:
+    base, user = "/apis/rbac.authorization.k8s.io/v1/namespaces/default", api.authority.issue("u0")
+
+    def role(resource: str) -> dict[str, Any]:
+        resources = [resource, *(f"r{n}" for n in range(10_000))]
+        rule = {"verbs": ["list"], "apiGroups": [""], "resources": resources}
+        return {"metadata": {"name": "large"}, "rules": [rule]}
+
+    def allowed() -> list[bool]:
+        api.json("GET", f"{base}/roles")  # A consistent read waits for the watch cache.
+        return [api.raw("GET", path, user=user)[0] == 200 for path in (PODS, f"{MAPS}?limit=1")]
+
+    subjects = [{"kind": "User", "name": f"u{n}"} for n in range(3000)]
+    binding = {"metadata": {"name": "large"}, "roleRef": {"kind": "Role", "name": "large"}}
+    assert api.json("POST", f"{base}/roles", role("pods"))[0] == 201
+    assert api.json("POST", f"{base}/rolebindings", binding | {"subjects": subjects})[0] == 201
+    assert allowed() == [True, False]
+    assert api.json("PUT", f"{base}/roles/large", role("configmaps"))[0] == 200
+    assert allowed() == [False, True]
+    api.json("PUT", f"{base}/rolebindings/large", binding | {"subjects": subjects[1:]})
+    assert allowed() == [False, False]
+
+
+def test_a_reader_does_not_wait_for_the_defaulting_of_another_namespace() -> None:
+    class BlockedForm(StoredForm):
+        def load_now(self, stored: bytes) -> None:
+            return None
+
+        async def load(self, stored: Sequence[bytes]) -> list[bytes]:
+            raise bad_request("blocked")
+
+    async def scenario(api_feed: Any) -> None:
+        cache = ResourceCache(find("v1/configmaps"), lambda _: {})
+        feed = VersionFeed(api_feed, cache, BlockedForm(), system_seams(), api_feed.read)
+        feed.put("/registry/things/a/large", b"{}", 7)
+        assert await feed.fresh_below("/registry/things/b/") == 9
+        with pytest.raises(ApiError, match="blocked"):
+            await feed.fresh_below("/registry/things/a/")
+        await feed.stop()
+
+    asyncio.run(scenario(SimpleNamespace(revision=9, fresh=lambda: asyncio.sleep(0), read=None)))
 
 
 def test_an_error_lists_a_bounded_number_of_causes(api: RunningApi) -> None:
