@@ -7,11 +7,10 @@ import contextlib
 import logging
 import os
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from actors.component import Config, Health
-from actors.errors import ActorError
 from actors.injection import Fault
 from actors.seams import Seams
 from actors.settings import read
@@ -35,6 +34,7 @@ from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.eviction import thresholds
+from cluster.kubelet.faults.catalogue import PodFaults
 from cluster.kubelet.handlers import Handlers
 from cluster.kubelet.images import access as image_access
 from cluster.kubelet.images import local
@@ -109,6 +109,9 @@ class Kubelet:
         client = Client(ClientConfig.from_dict(identity), seams, f"kubelet/{self._name}")
         self._parts.append(client.close)
         self._node = self._make_node(seams, config, client, data_dir, groups)
+        self._pod_faults = PodFaults(self._node, self._runners)
+        self._pod_faults.start()
+        self._parts.append(self._pod_faults.stop)
         self._admission = PodAdmission(
             self._node, self._node_now, self._runners.values, self._refusal
         )
@@ -487,12 +490,7 @@ class Kubelet:
 
     def faults(self) -> dict[str, Fault]:
         """Return the faults that can be injected into pods: see `actors.injection`."""
-        return {"pids": Fault(self._refuse_processes), **self._link_faults.faults()}
-
-    def _refuse_processes(self, _settings: Any) -> Callable[[], None]:
-        if self._node.groups is None:
-            raise ActorError(f"{self._name} has no control groups, which could limit processes")
-        return self._node.groups.refuse_processes()
+        return self._pod_faults.faults() | self._link_faults.faults()
 
     def _refusal(self, pod: Object) -> Refusal | None:
         """What speaks against every new pod, or against those of its kind."""

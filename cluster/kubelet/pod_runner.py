@@ -7,7 +7,7 @@ import contextlib
 import logging
 import math
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from actors import failures
@@ -50,6 +50,7 @@ _KEPT_ATTEMPTS = 2
 _RETRY_S, _RETRY_MAX_S = 2.0, 60.0
 _FIRST_S = 1.0
 """Delay the first status of a new pod this long: usually it runs by then, which saves a request."""
+_HELD = StartFailure("FaultInjected", "an experiment keeps the container stopped", math.inf)
 
 
 class PodRunner:
@@ -71,6 +72,7 @@ class PodRunner:
         self._wake = asyncio.Event()
         self._status: Object = {}
         self._failures: dict[str, StartFailure] = {}
+        self._holds: list[Sequence[str]] = []
         self._backoffs: dict[str, Backoff] = {}
         self._probers: dict[str, ContainerProber] = {}
         self.probe_results = ProbeResults()
@@ -151,6 +153,22 @@ class PodRunner:
             self._stopping.set()
             self._event("Warning", reason, message)
             self.wake()
+
+    def hold(self, names: Sequence[str]) -> Callable[[], None]:
+        """Kill these containers and keep them stopped until the result is called."""
+
+        def release() -> None:
+            self._holds.remove(names)
+            for name in names:
+                self._backoffs.pop(name, None)
+            self.wake()
+
+        self._holds.append(names)
+        self.wake()
+        return release
+
+    def warn(self, reason: str, message: str, container: str) -> None:
+        self._event("Warning", reason, message, container)
 
     def gone(self) -> None:
         """The API has no such pod any more (forced deletion): end it without a report."""
@@ -233,6 +251,7 @@ class PodRunner:
         """One pass; returns in how many seconds to look again at the latest."""
         await self._adopt_running()
         await self._resize()
+        self._kill_held()
         now_s = self._node.seams.clock.wall()
         pod = self._current()
         decision = pod_worker.decide(pod, self._observed(), now_s, self._node.limits)
@@ -259,6 +278,12 @@ class PodRunner:
         wake_s = math.inf if decision.wake_at_s is None else decision.wake_at_s
         wake_s = min(wake_s, self._token_due_s() if runs_on else math.inf)
         return None if wake_s == math.inf else wake_s - now_s
+
+    def _kill_held(self) -> None:
+        for name in {name for names in self._holds for name in names}:
+            for each in self.containers(name):
+                if each.running:
+                    self._kill(Kill(each.container_id, name, 0.0, f"Stopping container {name}"))
 
     @property
     def allocated_pod(self) -> Object:
@@ -315,7 +340,7 @@ class PodRunner:
         return Observed(
             containers=runtime.containers(self.uid),
             health={container_id: p.health for container_id, p in self._probers.items()},
-            failures=self._failures,
+            failures=self._failures | {name: _HELD for names in self._holds for name in names},
             backoffs=self._backoffs,
             pod_ips=self._node.sandboxes.addresses(self.uid),
             runtime=runtime.name,
@@ -328,7 +353,7 @@ class PodRunner:
         now_s = self._node.seams.clock.wall()
         observed = self._observed()
         for name in decision.waiting:
-            if name not in self._failures and observed.latest(name) is not None:
+            if name not in observed.failures and observed.latest(name) is not None:
                 self._event_once_back_off(pod, observed, name)
         old = self._status or pod.get("status") or {}
         self._status = pod_status.build(pod, observed, decision, now_s, self._node.ips)

@@ -79,12 +79,6 @@ class PodGroups:
         if path := self._paths.get(uid):
             self.tree.limit(path, self._swapping(UNLIMITED_GROUP))
 
-    def refuse_processes(self) -> Callable[[], None]:
-        """No pod can start one more, or a thread, until the result is called."""
-        usage = self.tree.usage(ROOT)
-        self.tree.limit(ROOT, Limits(pids=usage.processes if usage is not None else 0))
-        return lambda: self.tree.limit(ROOT, Limits(pids=UNLIMITED))
-
     def path(self, uid: str) -> str:
         """ "" for a pod without a group."""
         return self._paths.get(uid, "")

@@ -25,7 +25,7 @@ from cluster.kubelet.cgroups.limits import (
 )
 from cluster.kubelet.runtimes.base import Usage
 
-CONTROLLERS = ("cpu", "cpuacct", "memory", "pids")
+CONTROLLERS = ("cpu", "cpuacct", "memory", "pids", "freezer")
 _QUOTA = "cpu.cfs_quota_us"
 _KILL_ROUNDS = 200
 _ROUND_S = 0.01
@@ -113,6 +113,19 @@ class Tree:
             return ""
         name = "memory.oom_control" if self.version == 1 else "memory.events"
         return os.path.join(_join(self.roots["memory"], path), name)
+
+    def freezer(self, path: str) -> str:
+        """Return the directory in which a cgroup can be frozen, or ""."""
+        name = "freezer.state" if self.version == 1 else "cgroup.freeze"
+        found = (each for each in self.folders(path) if os.path.exists(os.path.join(each, name)))
+        return next(found, "")
+
+    def thaw_all(self) -> None:
+        """Thaw every frozen cgroup. With v1, frozen processes survive SIGKILL."""
+        if self.version == 1 and (top := self.freezer("")):
+            for base, _, _ in os.walk(top):
+                with contextlib.suppress(OSError):
+                    _write(os.path.join(base, "freezer.state"), "THAWED")
 
     def processes(self, path: str) -> set[int]:
         """Of this group and those below it."""

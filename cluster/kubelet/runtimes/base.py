@@ -341,6 +341,18 @@ class Networked(Protocol):
 
 
 @runtime_checkable
+class HostProcesses(Protocol):
+    """A runtime whose containers may be processes of the host."""
+
+    async def host_pid(self, container_id: str) -> int:
+        """Return the PID of the container's first process, or 0 if it runs on another kernel.
+
+        Raises ProcessLookupError if the container has exited, and OSError if the runtime fails.
+        """
+        ...
+
+
+@runtime_checkable
 class Resizable(Protocol):
     """A runtime that can change the limits of a container that runs."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Collection
 from dataclasses import replace
+from pathlib import Path
 
 from actors.seams import Seams
 from actors.tasks import Tasks
@@ -66,3 +67,15 @@ class ManagedRuntime:
         if found is None:
             raise RuntimeFailure("CreateContainerError", f"image {reference} is not here")
         return found
+
+
+def unless_sandboxed(pid: int, container_id: str) -> int:
+    """Return the PID that a daemon reports for a container, or 0 if it is that of a sandbox.
+
+    gVisor and Kata report the process that runs their kernel. Raises ProcessLookupError.
+    """
+    try:
+        cgroups, command = (Path(f"/proc/{pid}/{n}").read_bytes() for n in ("cgroup", "cmdline"))
+    except FileNotFoundError:
+        raise ProcessLookupError("the container is not running") from None
+    return pid if container_id.encode() in cgroups and not command.startswith(b"runsc") else 0

@@ -315,6 +315,12 @@ class ProcessRuntime:
                     return bundle.init_pid(self._folders[container.container_id])
         return None
 
+    async def host_pid(self, container_id: str) -> int:
+        if (folder := self._folders.get(container_id)) is None:
+            raise ProcessLookupError("the container is not running")
+        command = bundle.read(folder, "spec.json").get("executor") or ()
+        return bundle.init_pid(folder) if Executor("", tuple(command)).shares_host_kernel else 0
+
     async def run(self, spec: ContainerSpec) -> Container:
         isolation.refuse_what_is_not_there(spec, own_network=bool(self.network(spec.pod_uid)))
         image = await self._prepare(spec)

@@ -53,6 +53,7 @@ def reap(data_dir: str) -> Reaped:
     container runtime that does not answer.
     """
     data_dir = os.path.abspath(data_dir)
+    _thaw(data_dir)
     managed = _managed(data_dir, remove=True)
     processes = managed + _kill_all(data_dir)
     unmounted = _unmount_all(data_dir)
@@ -112,7 +113,14 @@ def power_off(data_dir: str) -> int:
     """SIGKILL to every process of the node, as if its machine died; records and files stay."""
     data_dir = os.path.abspath(data_dir)
     node_network.forget_tables(data_dir)
+    _thaw(data_dir)
     return _managed(data_dir, remove=False) + _kill_all(data_dir)
+
+
+def _thaw(data_dir: str) -> None:
+    """A pause fault whose helper was killed leaves its containers frozen."""
+    if (tree := detection.recorded(data_dir)) is not None:
+        tree.thaw_all()
 
 
 def _managed(data_dir: str, *, remove: bool) -> int:

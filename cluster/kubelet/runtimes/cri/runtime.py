@@ -36,7 +36,7 @@ from cluster.kubelet.runtimes.cri.client import SANDBOX_TIMEOUT_S, CriClient, Cr
 from cluster.kubelet.runtimes.cri.images import CriImages
 from cluster.kubelet.runtimes.cri.log_files import LogFiles
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
-from cluster.kubelet.runtimes.managed import ManagedRuntime
+from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
 from cluster.kubelet.runtimes.users import refuse_root
 
 log = logging.getLogger(__name__)
@@ -405,6 +405,12 @@ class CriRuntime(ManagedRuntime):
                     return
                 log.warning("container %s does not end: %s", container_id, error)
                 await self._seams.clock.sleep(_RETRY_S)
+
+    async def host_pid(self, container_id: str) -> int:
+        request = pb.ContainerStatusRequest(container_id=container_id, verbose=True)
+        response = await self._client.runtime("ContainerStatus", request)
+        pid = json.loads(response.info.get("info", "{}")).get("pid", 0)
+        return unless_sandboxed(pid, container_id)
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
         request = pb.UpdateContainerResourcesRequest(

@@ -36,7 +36,7 @@ from cluster.kubelet.runtimes.docker.log_copy import LogCopy
 from cluster.kubelet.runtimes.docker.streaming import Taken
 from cluster.kubelet.runtimes.images import PullFailed
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
-from cluster.kubelet.runtimes.managed import ManagedRuntime
+from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
 from cluster.kubelet.runtimes.users import refuse_root
 from cluster.machinery.meta import Object
 
@@ -274,6 +274,10 @@ class DockerRuntime(ManagedRuntime):
                     continue
             await self._engine.call("POST", f"/containers/{container_id}/wait")
             await self._has_died(container_id)
+
+    async def host_pid(self, container_id: str) -> int:
+        found = await self._engine.call("GET", f"/containers/{container_id}/json")
+        return unless_sandboxed(found["State"]["Pid"], container_id)
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
         limits = messages.limits(wanted)

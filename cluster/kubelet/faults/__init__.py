@@ -1,0 +1,1 @@
+"""Faults of users' pods: see docs/pod-faults.md. `catalogue` lists them for `actors.injection`."""

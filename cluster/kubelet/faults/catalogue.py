@@ -1,0 +1,62 @@
+"""The faults that a kubelet can inject into its pods, by the names that experiments use."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from actors.injection import Fault, Injection, Undo
+from actors.tasks import Tasks
+from cluster.kubelet.faults import clock, stopping, stress, targets
+from cluster.kubelet.faults.helper_pool import HelperPool
+from cluster.kubelet.faults.lasting import LastingFault, Planner
+from cluster.kubelet.faults.pids import PidExhaustion
+from cluster.kubelet.node import Node
+from cluster.kubelet.pod_runner import PodRunner
+
+
+class PodFaults:
+    def __init__(self, node: Node, runners: Mapping[str, PodRunner]) -> None:
+        self._node, self._runners = node, runners
+        self._tasks = Tasks(node.seams.clock)
+        self._pool = HelperPool(node.data_dir, self._tasks)
+        self._pids = PidExhaustion(node)
+
+    def start(self) -> None:
+        self._pool.start()
+
+    async def stop(self) -> None:
+        self._pids.stop()
+        await self._pool.stop()
+        await self._tasks.stop()
+
+    def faults(self) -> dict[str, Fault]:
+        return {
+            "container-kill": Fault(lambda i: stopping.kill(self._pod(i), i), self._check_pod),
+            "pod-failure": Fault(
+                lambda i: stopping.fail(self._pod(i), i),
+                lambda i: stopping.check_failure(self._pod(i)),
+            ),
+            # A restart is the remedy for a hung container, so the new container is not frozen.
+            "pod-pause": self._lasting(stopping.plan_pause, follows_restarts=False),
+            "pod-cpu": self._lasting(stress.plan_cpu),
+            "pod-memory": self._lasting(stress.plan_memory),
+            "pod-clock": self._lasting(clock.plan),
+            "pids": Fault(self._pids.begin, self._pids.check),
+        }
+
+    def _pod(self, injection: Injection) -> targets.TargetPod:
+        return targets.find(self._node, self._runners, injection)
+
+    def _check_pod(self, injection: Injection) -> None:
+        self._pod(injection)
+
+    def _lasting(self, planner: Planner, *, follows_restarts: bool = True) -> Fault:
+        async def check(injection: Injection) -> None:
+            await LastingFault(self._pool, self._pod(injection), injection, planner).check()
+
+        async def begin(injection: Injection) -> Undo:
+            fault = LastingFault(self._pool, self._pod(injection), injection, planner)
+            await fault.begin(self._tasks, follows_restarts=follows_restarts)
+            return fault.undo
+
+        return Fault(begin, check)

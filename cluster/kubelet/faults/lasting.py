@@ -1,0 +1,111 @@
+"""Keeps a helper's fault applied to the selected containers of a pod, across their restarts."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+import uuid
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+from actors.errors import ActorError
+from actors.injection import Injection
+from actors.tasks import Tasks, end
+from cluster.kubelet.faults import helper_pool, targets
+from cluster.kubelet.faults.helper_pool import HelperPool, Rule
+from cluster.kubelet.faults.targets import TargetContainer, TargetPod
+from cluster.kubelet.runtimes.base import Container
+from cluster.kubelet.runtimes.helpers.bundle import Json
+
+_POLL_S = 0.05
+_MARGIN_S = 1.0
+"""The kubelet ends a fault on time. The helper does so this much later, if the kubelet hangs."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    """How to apply a fault to one container."""
+
+    helper: str
+    """A module of `helpers`."""
+    settings: Json = field(default_factory=dict)
+    record: Json = field(default_factory=dict)
+    """What the helper needs to know about the container."""
+    variant: str = ""
+    """Distinguishes several helpers of one module for one container."""
+
+
+Planner = Callable[[TargetContainer, Injection], Awaitable[Plan | None]]
+"""Changes nothing. Returns None if the fault does not concern the container. Raises ActorError if
+the fault cannot work."""
+
+
+class LastingFault:
+    def __init__(
+        self, pool: HelperPool, pod: TargetPod, injection: Injection, planner: Planner
+    ) -> None:
+        self._pool, self._pod, self._injection, self._planner = pool, pod, injection, planner
+        self._key = uuid.uuid4().hex
+        self._until_s = time.monotonic() + injection.for_s + _MARGIN_S
+        self._paths: dict[str, str] = {}
+        """The helper's record by container ID; "" if the container has no helper."""
+        self._following: list[asyncio.Task[None]] = []
+
+    async def check(self) -> None:
+        for container in self._pod.running():
+            await self._plan(container)
+
+    async def begin(self, tasks: Tasks, *, follows_restarts: bool) -> None:
+        try:
+            for container in self._pod.running():
+                await self._apply(container)
+        except BaseException:
+            await self.undo()
+            raise
+        if follows_restarts:
+            self._following.append(tasks.run("pod fault", self._follow(), str(self._pod)))
+
+    async def undo(self) -> None:
+        await end(*self._following)
+        await asyncio.gather(*(self._pool.remove(p, self._key) for p in self._paths.values() if p))
+
+    async def _plan(self, container: Container) -> tuple[TargetContainer, Plan] | None:
+        if (target := await targets.locate(self._pod, container)) is None:
+            return None
+        try:
+            plan = await self._planner(target, self._injection)
+        except (FileNotFoundError, ProcessLookupError):  # The container has just exited.
+            return None
+        return None if plan is None else (target, plan)
+
+    async def _apply(self, container: Container) -> None:
+        self._paths[container.container_id] = ""
+        if (planned := await self._plan(container)) is None:
+            return
+        target, plan = planned
+        name = f"{plan.helper}{plan.variant}-{container.container_id}"
+        path = helper_pool.record_path(self._pod.node.data_dir, container.pod_uid, name)
+        self._paths[container.container_id] = path
+        process = {"helper": plan.helper, "pid": target.pid, "start_ticks": target.start_ticks}
+        settings = plan.settings | {"until_s": self._until_s}
+        rule = Rule(self._key, settings, self._injection.observed, self._warner(container))
+        try:
+            await self._pool.add(path, plan.record | process, rule)
+        except OSError as error:
+            if await targets.locate(self._pod, container) is not None:
+                text = f"failed to inject {self._injection.fault} into {target}: {error}"
+                raise ActorError(text) from error
+
+    def _warner(self, container: Container) -> Callable[[str], None]:
+        fault, runner = self._injection.fault, self._pod.runner
+        return lambda text: runner.warn("FaultIncomplete", f"{fault}: {text}", container.name)
+
+    async def _follow(self) -> None:
+        while True:
+            await asyncio.sleep(_POLL_S)
+            for container in self._pod.running():
+                if container.container_id not in self._paths:
+                    try:
+                        await self._apply(container)
+                    except ActorError as error:
+                        self._warner(container)(str(error))

@@ -1,0 +1,60 @@
+"""CPU and memory stress in a container's cgroup."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import sys
+
+from actors.errors import ActorError
+from actors.injection import Injection
+from cluster.kubelet.faults.lasting import Plan
+from cluster.kubelet.faults.settings import number
+from cluster.kubelet.faults.targets import TargetContainer
+from cluster.kubelet.runtimes.helpers.bundle import Json
+from cluster.machinery import quantity
+
+_PROCESSES_MAX = 1024
+
+
+async def plan_cpu(target: TargetContainer, injection: Injection) -> Plan:
+    return _plan(target, injection, "cpu", {"load": number(injection, "load", 0.001, 1, 1)})
+
+
+async def plan_memory(target: TargetContainer, injection: Injection) -> Plan:
+    size = number(injection, "bytes", 0, sys.maxsize)
+    size = int(size or number(injection, "share", 0, 1) * _memory_limit(target))
+    if not size:
+        raise ActorError(f"{injection.fault}: the amount of memory is 0; set a size or a share")
+    score = int(number(injection, "oom_score_adj", -1000, 1000))
+    plan = _plan(target, injection, "memory", {"bytes": size, "oom_score_adj": score})
+    if not await asyncio.to_thread(_may_set_oom_score, score):
+        raise ActorError(
+            f"the kubelet may not lower an OOM score adjustment to {score}; "
+            "choose a higher value, or run the cluster as root with CAP_SYS_RESOURCE"
+        )
+    return plan
+
+
+def _memory_limit(target: TargetContainer) -> int:
+    """Return the container's limit, else the pod's, else the node's allocatable memory."""
+    node, pod = target.pod.node, target.pod.runner.allocated_pod
+    limit = node.resources_of(pod, target.spec).memory_limit_bytes
+    return limit or quantity.value(node.allocatable["memory"])
+
+
+def _may_set_oom_score(score: int) -> bool:
+    command = ["sh", "-c", f"echo {score} >/proc/self/oom_score_adj"]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
+def _plan(target: TargetContainer, injection: Injection, controller: str, settings: Json) -> Plan:
+    processes = int(number(injection, "processes", 1, _PROCESSES_MAX, 1))
+    tree, path = target.cgroup()
+    if controller not in tree.controllers:
+        raise ActorError(
+            f"the cgroup of {target} has no {controller} controller; delegate the controller to "
+            "the cluster's user, or run the cluster as root"
+        )
+    record = {"members": tree.members_files(path), "kills": tree.kills_file(path)}
+    return Plan("stress", settings | {"processes": processes}, record)
