@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from actors.injection import Fault, Injection, Undo
 from actors.tasks import Tasks
-from cluster.kubelet.faults import clock, stopping, stress, targets
+from cluster.kubelet.faults import clock, stopping, stress, targets, volume_io
 from cluster.kubelet.faults.helper_pool import HelperPool
 from cluster.kubelet.faults.lasting import LastingFault, Planner
 from cluster.kubelet.faults.pids import PidExhaustion
@@ -41,6 +41,7 @@ class PodFaults:
             "pod-cpu": self._lasting(stress.plan_cpu),
             "pod-memory": self._lasting(stress.plan_memory),
             "pod-clock": self._lasting(clock.plan),
+            "pod-io": self._lasting(volume_io.plan),
             "pids": Fault(self._pids.begin, self._pids.check),
         }
 

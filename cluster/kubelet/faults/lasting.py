@@ -76,6 +76,8 @@ class LastingFault:
             plan = await self._planner(target, self._injection)
         except (FileNotFoundError, ProcessLookupError):  # The container has just exited.
             return None
+        except OSError as error:
+            raise ActorError(f"failed to inspect {target}: {error}") from error
         return None if plan is None else (target, plan)
 
     async def _apply(self, container: Container) -> None:

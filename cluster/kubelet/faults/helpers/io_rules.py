@@ -1,0 +1,135 @@
+"""Decides which file operations are delayed, failed or changed. Safe to use from many threads."""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import stat
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from cluster.kubelet.runtimes.helpers.bundle import Json
+
+_METHODS = """
+lookup getattr setattr readlink mknod mkdir unlink rmdir symlink rename link open read write flush
+fsync opendir readdir fsyncdir statfs setxattr getxattr listxattr removexattr create getlk setlk
+"""
+METHODS = frozenset(_METHODS.split())
+INEFFECTIVE_METHODS = frozenset({"forget", "release", "releasedir", "access", "bmap"})
+"""Valid names, but the kernel does not send these operations or does not wait for them."""
+NUMBERS = ("ino", "size", "blocks", "nlink", "uid", "gid", "rdev")
+TIMES = ("atime", "mtime", "ctime")
+KINDS = {
+    "namedPipe": stat.S_IFIFO,
+    "charDevice": stat.S_IFCHR,
+    "blockDevice": stat.S_IFBLK,
+    "directory": stat.S_IFDIR,
+    "regularFile": stat.S_IFREG,
+    "symlink": stat.S_IFLNK,
+    "socket": stat.S_IFSOCK,
+}
+_GLOB_TOKEN = re.compile(r"\*\*/|\*\*|\[!?+.[^]]*]|.", re.DOTALL)
+_WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+
+
+def compile_glob(glob: str) -> re.Pattern[str]:
+    """Only `**` matches a slash. An empty glob matches everything. Raises re.error."""
+
+    def translate(token: str) -> str:
+        if len(token) > 2 and token.startswith("["):
+            members = re.escape(token[1:-1].removeprefix("!")).replace("\\-", "-")
+            return f"[^/{members}]" if token[1] == "!" else f"[{members}]"
+        return _WILDCARDS.get(token) or re.escape(token)
+
+    return re.compile("".join(map(translate, _GLOB_TOKEN.findall(glob or "**"))), re.DOTALL)
+
+
+def with_mistakes(data: bytes, mistake: Json) -> bytes:
+    damaged = bytearray(data)
+    for _ in range(random.randint(1, mistake["max_occurrences"]) if data else 0):
+        length = random.randint(1, min(mistake["max_length"], len(data)))
+        start = random.randint(0, len(data) - length)
+        is_zero = mistake["filling"] == "zero"
+        damaged[start : start + length] = bytes(length) if is_zero else random.randbytes(length)
+    return bytes(damaged)
+
+
+def with_attributes(status: dict[str, int], attributes: Json) -> dict[str, int]:
+    """`status` has the fields of `struct stat`, with times in nanoseconds."""
+    changed = status | {f"st_{name}": attributes[name] for name in NUMBERS if name in attributes}
+    for name in attributes.keys() & TIMES:
+        time = attributes[name]
+        changed[f"st_{name}"] = time.get("sec", 0) * 10**9 + time.get("nsec", 0)
+    kind = KINDS.get(attributes.get("kind", ""), stat.S_IFMT(status["st_mode"]))
+    return changed | {"st_mode": kind | stat.S_IMODE(attributes.get("perm", status["st_mode"]))}
+
+
+class _Rule:
+    def __init__(self, key: str, settings: Json) -> None:
+        self.key, self.settings = key, settings
+        self.glob = compile_glob(settings["path"])
+        self.methods = set(settings["methods"] or METHODS)
+        if "lookup" in self.methods:  # libfuse serves a lookup by getattr.
+            self.methods.add("getattr")
+        self.ended = threading.Event()
+
+
+class IoRules:
+    """Paths are absolute within the volume."""
+
+    def __init__(self, volume_path: str) -> None:
+        self._volume_path = volume_path
+        self._rules: dict[str, _Rule] = {}
+        self._lock = threading.Lock()
+        self._observed: dict[str, Counter[str]] = defaultdict(Counter)
+
+    def replace(self, rules: dict[str, Json]) -> None:
+        """Operations that an ended rule is delaying continue at once."""
+        old = self._rules
+        self._rules = {key: old.get(key) or _Rule(key, each) for key, each in rules.items()}
+        for key in old.keys() - rules.keys():
+            old[key].ended.set()
+
+    def take_observed(self) -> dict[str, Counter[str]]:
+        with self._lock:
+            observed, self._observed = self._observed, defaultdict(Counter)
+        return observed
+
+    def before(self, method: str, path: str) -> None:
+        """Delay an operation, or raise the injected OSError."""
+        for rule in self._drawn(method, path):
+            if delay_s := rule.settings["delay_s"]:
+                self._count(rule, "operations delayed")
+                rule.ended.wait(delay_s)
+            if (number := rule.settings["errno"]) and not rule.ended.is_set():
+                self._count(rule, "operations failed")
+                raise OSError(number, os.strerror(number))
+
+    def data(self, method: str, path: str, data: bytes) -> bytes:
+        for rule in self._drawn(method, path):
+            mistake = rule.settings["mistake"]
+            if mistake and (changed := with_mistakes(data, mistake)) != data:
+                self._count(rule, "operations with changed data")
+                data = changed
+        return data
+
+    def status(self, path: str, status: dict[str, int]) -> dict[str, int]:
+        for rule in self._drawn("", path):
+            attributes = rule.settings["attributes"]
+            if attributes and (changed := with_attributes(status, attributes)) != status:
+                self._count(rule, "operations with changed attributes")
+                status = changed
+        return status
+
+    def _drawn(self, method: str, path: str) -> Iterator[_Rule]:
+        full = self._volume_path + path.removesuffix("/")
+        for rule in self._rules.values():
+            matches = (not method or method in rule.methods) and rule.glob.fullmatch(full)
+            if matches and random.random() < rule.settings["share"]:
+                yield rule
+
+    def _count(self, rule: _Rule, what: str) -> None:
+        with self._lock:
+            self._observed[rule.key][what] += 1

@@ -1,0 +1,72 @@
+"""The process that serves an I/O fault's file system.
+
+The container sends it requests, so it has only the identity of the container's first process, and
+sees only the volume. Each message from the helper has all rules, and the response has the observed
+effects. After the helper has exited, files that are still open are served without faults.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import os
+import resource
+import select
+import signal
+import socket
+import threading
+from typing import NoReturn
+
+from cluster.kubelet.faults.helpers import passthrough
+from cluster.kubelet.faults.helpers.io_rules import IoRules
+from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX, Target
+from cluster.kubelet.runtimes.helpers import capabilities, linux
+
+_FILE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID", "MKNOD", "SETFCAP")
+
+
+def run(target: Target, volume: int, device: int, proc: int, helper: socket.socket) -> NoReturn:
+    """Call this in a new process. `volume` is a detached mount, and `proc` the host's /proc."""
+    try:
+        status = target.status()
+        descriptors = os.open("self/fd", os.O_PATH | os.O_DIRECTORY, dir_fd=proc)
+        linux.close_files_except(volume, device, descriptors, target.exited, helper.fileno())
+        os.dup2(1, 0)  # The kubelet takes the end of its socket for the exit of the helper.
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        logging.disable()  # The container must not be able to fill the kubelet's log.
+        _confine(volume, status)
+        rules = IoRules(target.record["volume_path"])
+        threading.Thread(target=_follow, args=(helper, target.exited, rules), daemon=True).start()
+        passthrough.serve(device, passthrough.Passthrough(rules, descriptors))
+    except Exception as error:
+        os.write(2, f"the file server of an I/O fault failed: {error!r}\n".encode())
+    finally:
+        os._exit(0)
+
+
+def _confine(volume: int, status: dict[str, list[str]]) -> None:
+    os.fchdir(volume)
+    os.chroot(".")
+    os.umask(0)  # The kernel has applied the client's umask.
+    os.nice(max(0, -os.nice(0)))
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    linux.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP)
+    with contextlib.suppress(PermissionError):  # An unprivileged user namespace forbids it.
+        os.setgroups([int(group) for group in status["Groups"]])
+    os.setgid(int(status["Gid"][1]))
+    os.setuid(int(status["Uid"][1]))
+    linux.set_capabilities(int(status["CapPrm"][0], 16) & capabilities.mask_of(_FILE_CAPABILITIES))
+    linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
+    linux.prctl(linux.PR_SET_DUMPABLE, 0)
+
+
+def _follow(helper: socket.socket, container_exited: int, rules: IoRules) -> None:
+    with contextlib.suppress(OSError):
+        while message := helper.recv(MESSAGE_BYTES_MAX):
+            rules.replace(json.loads(message))
+            helper.send(json.dumps(rules.take_observed()).encode())
+    rules.replace({})
+    select.select([container_exited], [], [])
+    os._exit(0)
