@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
 from actors.errors import ActorError
 from actors.seams import Randomness
+from actors.seams.randomness import seeded_randomness
 from cluster.chaos import targets
 from cluster.chaos.component_actions import ComponentActions
 from cluster.chaos.components import Components
 from cluster.chaos.evidence import Occurrence
-from cluster.chaos.experiment import Fault
+from cluster.chaos.experiment import SEEDS, Fault
 from cluster.chaos.injector import Injector, NoTarget
 from cluster.chaos.pod_actions import PodActions
 from cluster.chaos.selection import Selection
@@ -40,9 +42,12 @@ class Actions:
         self._components, self._client, self._randomness = components, client, randomness
         self._journal, self._end_file = journal, end_file
         self.selection = Selection(components, client)
+        self._starts = Counter[str]()
+        self._group_seed: int | None = None
 
     async def do(self, occurrence: Occurrence) -> None:
         """Inject a fault, and record its targets and any problem in `occurrence`."""
+        self._starts[occurrence.fault.place] += 1
         for tries in range(TARGET_TRIES):
             try:
                 await self._inject(occurrence, dry_run=False)
@@ -75,21 +80,31 @@ class Actions:
         """Return all possible targets."""
         fault = occurrence.fault
         injector = Injector(self._components, occurrence, dry_run)
+        randomness = self._randomness_for(fault)
         if fault.target.of_pods:
-            pods = PodActions(injector, self._client, self.selection, self._randomness)
+            pods = PodActions(injector, self._client, self.selection, randomness)
             found = await pods.candidates()
-            chosen = {name: found[name] for name in self._choose([*found], injector)}
+            chosen = {name: found[name] for name in self._choose([*found], injector, randomness)}
             occurrence.pod_uids = [pod["metadata"]["uid"] for pod in chosen.values()]
             await pods.apply(chosen)
             return [*found]
         actions = ComponentActions(
-            injector, self._client, self.selection, self._randomness, self._journal, self._end_file
+            injector, self._client, self.selection, randomness, self._journal, self._end_file
         )
         names = await actions.candidates()
-        await actions.apply(self._choose(names, injector))
+        await actions.apply(self._choose(names, injector, randomness))
         return names
 
-    def _choose(self, found: list[str], injector: Injector) -> list[str]:
+    def _randomness_for(self, fault: Fault) -> Randomness:
+        """Return equal generators for the faults of a group that start at the same time."""
+        if not fault.group:
+            return self._randomness
+        if self._group_seed is None:
+            self._group_seed = self._randomness.randrange(SEEDS)
+        moment_s = fault.after_s + (self._starts[fault.place] - 1) * fault.every_s
+        return seeded_randomness(f"{self._group_seed}/{fault.group}/{moment_s:.3f}")
+
+    def _choose(self, found: list[str], injector: Injector, randomness: Randomness) -> list[str]:
         target = injector.fault.target
         if not found:
             raise NoTarget("its target matches nothing")
@@ -97,4 +112,4 @@ class Actions:
             raise NoTarget(f"{target.percent}% of {len(found)} matches rounds down to no target")
         if injector.dry_run:
             return found[:CHECKED_MAX]
-        return targets.choose(found, target, self._randomness)
+        return targets.choose(found, target, randomness)

@@ -123,6 +123,7 @@ spec:
                         status: {type: integer, default: 200, description: Redirects are followed unless a 3xx status is expected.}
                         maxStatus: {type: integer, description: Accept every status from `status` to this one.}
                         contains: {type: string}
+                        followRedirects: {type: boolean}
                     prometheus:
                       description: "Holds while a Prometheus server has a result for the query, as an alert fires: sum(up) >= 3"
                       type: object
@@ -204,13 +205,14 @@ spec:
                             nodeSelector: {type: string, description: A label selector for the pods' nodes.}
                             phases: {type: array, minItems: 1, default: [Running], items: {type: string, enum: [Pending, Running, Succeeded, Failed, Unknown]}}
                             containers: *names
+                            firstContainer: {type: boolean, description: "Without containers: only the first container, not all."}
                           x-kubernetes-validations:
                           - rule: "[self.__namespace__ != 'default', has(self.namespaces), has(self.allNamespaces), has(self.load)].filter(x, x).size() <= 1"
                             message: give only one of namespace, namespaces, allNamespaces and load
                         count: {type: integer, minimum: 1}
                         percent: {type: integer, minimum: 1, maximum: 100}
                         rounding:
-                          description: "For percent. Up is the default. Random draws a percentage up to `percent` and rounds down, to at least one target."
+                          description: "For percent. Up is the default. Random draws a percentage up to `percent` and rounds up, to at least one target."
                           type: string
                           enum: [Up, Down, Random]
                       x-kubernetes-validations:
@@ -225,6 +227,8 @@ spec:
                     name: {type: string, description: A label for reports.}
                     after: {type: string, format: duration, default: 5s, description: When the fault first starts.}
                     every: {type: string, format: duration, description: Repeat the fault until the duration is over.}
+                    times: {type: integer, minimum: 1, description: "With every: start at most this often."}
+                    group: {type: string, description: Faults of one group choose the same targets if their target and start time are equal.}
                     for: {type: string, format: duration, default: 5s, description: How long the fault lasts. A killed component stays down for this long.}
                     gracePeriodSeconds: {type: integer, minimum: 0, description: For DeletePod. 0 forces the deletion.}
                     to:
@@ -419,6 +423,8 @@ spec:
                     message: after, every and for must not be negative
                   - rule: "self.__for__ > duration('0s') || self.action in ['Kill', 'Restart', 'PowerOff', 'KillRaylet', 'KillRayHead', 'DeletePod', 'EvictPod', 'KillContainer']"
                     message: for must be positive for this action
+                  - rule: "!has(self.times) || has(self.every)"
+                    message: times belongs to every
                   - rule: "!has(self.to) || self.action in ['Partition', 'Network']"
                     message: to belongs to the actions Partition and Network
                   - rule: "!has(self.shape) || (self.action == 'Partition' && !has(self.to) && !self.oneWay)"

@@ -35,6 +35,7 @@ class PodSelector:
     node_labels: str = ""
     phases: tuple[str, ...] = ("Running",)
     containers: tuple[str, ...] = ()
+    first_container: bool = False
 
 
 @dataclass(frozen=True)
@@ -78,6 +79,8 @@ class Fault:
     name: str = ""
     place: str = ""
     """The fault's field path, for messages."""
+    times: int | None = None
+    group: str = ""
 
     @property
     def of_links(self) -> bool:
@@ -134,6 +137,8 @@ class Experiment:
     recovery_s: float
     stop_after_outage_s: float | None
     until_stopped: bool = False
+    judged_namespaces: frozenset[str] | None = None
+    """The namespaces whose workloads must recover. None for all."""
 
     @property
     def namespaces(self) -> set[str]:
@@ -217,6 +222,8 @@ def _fault(found: Object, place: str) -> Fault:
             shape=found.get("shape", ""),
             name=found.get("name", ""),
             place=place,
+            times=found.get("times"),
+            group=found.get("group", ""),
         )
     except ValueError as error:
         raise ValueError(f"{place}.{error}") from None
@@ -244,6 +251,7 @@ def _pods(found: Object, place: str) -> PodSelector:
     return PodSelector(
         namespaces=tuple(namespaces),
         of_load=found.get("load", False),
+        first_container=found.get("firstContainer", False),
         labels=found.get("selector", ""),
         fields=found.get("fieldSelector", ""),
         annotations=found.get("annotations", {}),
@@ -282,4 +290,5 @@ def moments(fault: Fault, duration_s: float) -> list[float]:
 def _times(fault: Fault, duration_s: float) -> int:
     if fault.after_s > duration_s:
         return 0
-    return int((duration_s - fault.after_s) // fault.every_s) + 1 if fault.every_s else 1
+    possible = int((duration_s - fault.after_s) // fault.every_s) + 1 if fault.every_s else 1
+    return min(possible, fault.times or possible)

@@ -89,6 +89,8 @@ class PodActions:
             await self._injector.inject(node, "pod-http", name, pod=identity, addresses=addresses)
         else:
             fault, containers = OF_CONTAINERS[self._fault.action], [*selector.containers]
+            if selector.first_container and not containers:
+                containers = [pod["spec"]["containers"][0]["name"]]
             await self._injector.inject(node, fault, name, pod=identity, containers=containers)
 
     async def _inject_dns(self, pods: Pods) -> None:

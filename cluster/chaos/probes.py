@@ -89,7 +89,8 @@ def _request(http: Mapping[str, Any], timeout_s: float) -> str:
     headers, method = http.get("headers", {}), http.get("method")
     request = urllib.request.Request(http["url"], content, headers, method=method)
     lowest, highest = http["status"], http.get("maxStatus", http["status"])
-    status, body = _fetch(request, timeout_s, follow=highest < 300 or lowest >= 400)
+    follow = http.get("followRedirects", highest < 300 or lowest >= 400)
+    status, body = _fetch(request, timeout_s, follow=follow)
     if not lowest <= status <= highest:
         return f"the response has status {status}"
     expected = http.get("contains", "")

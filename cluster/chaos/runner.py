@@ -72,6 +72,15 @@ class Runner:
         self.occurrences: list[Occurrence] = []
         self.phase = "preparing"
 
+    @property
+    def record(self) -> Run:
+        return self._run
+
+    @property
+    def leftovers(self) -> list[str]:
+        """The problems in removing the run's faults and objects."""
+        return self._seen.leftovers
+
     def now(self) -> float:
         """Return the seconds since the start of the experiment's duration."""
         return time.monotonic() - self._seen.begun_s
@@ -125,7 +134,7 @@ class Runner:
         await self._verify_faults()
         await self._store.start(self._admin.seams)
         stack.push_async_callback(self._store.stop)
-        workloads = WorkloadChecks(self._store, namespace)
+        workloads = WorkloadChecks(self._store, namespace, self._experiment.judged_namespaces)
         events = EventLog(self._store, self._experiment.namespaces, namespace, self.now)
         for observer in (workloads, events):
             stack.push_async_callback(observer.stop)

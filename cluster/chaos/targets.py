@@ -109,9 +109,9 @@ def how_many(found: int, target: Target, percent: int | None = None) -> int:
     if not target.percent:
         return min(found, target.count or (found if target.is_zone else 1))
     hundredths = found * (target.percent if percent is None else percent)
-    if target.rounding == "Up":
-        return -(-hundredths // 100)
-    return max(hundredths // 100, int(found > 0 and target.rounding == "Random"))
+    if target.rounding == "Down":
+        return hundredths // 100
+    return max(-(-hundredths // 100), min(found, 1))
 
 
 def choose(found: Sequence[str], target: Target, randomness: Randomness) -> list[str]:

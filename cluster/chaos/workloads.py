@@ -37,8 +37,10 @@ class _Anyone(set[str]):
 class WorkloadChecks:
     """By the store's own revisions, from `start` on."""
 
-    def __init__(self, client: StoreClient, load_namespace: str = "") -> None:
-        self._client = client
+    def __init__(
+        self, client: StoreClient, load_namespace: str = "", judged: Collection[str] | None = None
+    ) -> None:
+        self._client, self._judged = client, judged
         self._followed = Followed(client, ROOT, self._note)
         self._history = History(blamed=_Anyone())
         self._checks = Workloads(self._history, removed=_Anyone())
@@ -79,7 +81,8 @@ class WorkloadChecks:
     def unsettled(self) -> Iterator[str]:
         """What is not as it was asked for, and was so when the experiment began."""
         for key, problem in quiet.problems(self._history):
-            if key not in self._unsettled_before and not key.startswith(ENDLESS):
+            is_judged = self._judged is None or key.split("/")[-2] in self._judged
+            if is_judged and key not in self._unsettled_before and not key.startswith(ENDLESS):
                 yield f"{key}: {problem}"
 
     def unready(self, uids: Collection[str]) -> Iterator[str]:

@@ -193,7 +193,7 @@ def test_a_fault_that_reaches_only_some_targets_names_them_and_is_no_evidence() 
     assert (found.problem, found.summary()["tookEffect"]) == ("it is down", False)
 
 
-@pytest.mark.parametrize(("rounding", "counts"), [("Up", {2}), ("Down", {1}), ("Random", {1})])
+@pytest.mark.parametrize(("rounding", "counts"), [("Up", {2}), ("Down", {1}), ("Random", {1, 2})])
 def test_a_percentage_is_rounded_as_asked(rounding: str, counts: set[int]) -> None:
     half = Target(kind="store", percent=50, rounding=rounding)
     assert {len(targets.choose("abc", half, seeded_randomness(n))) for n in range(20)} == counts
