@@ -1,94 +1,176 @@
-"""The chart of a report, as SVG: throughput and latency, with faults and leaders. Pure."""
+"""Draws the lanes of a report on one time axis, as HTML. Pure.
+
+Positions are percentages and labels are HTML text, so the lanes fit every width.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 
+from cluster.chaos import evidence, summaries
 from cluster.chaos.verdict import Row
 
-WIDTH, HEIGHT, TOP, BOTTOM = 900, 290, 44, 30
-PLOT = HEIGHT - TOP - BOTTOM
-LABEL = 80
-LEGEND = (
-    "Bars: requests answered each second. Orange: 99th percentile of their latency. "
-    "Red: a fault. Triangles: a new leader."
-)
+COLUMNS = 300
+"""Longer runs are reduced to this many values in each lane."""
+LABEL_PERCENT = 9.0
+"""The width that the label of a marker or an outage needs."""
+Series = Sequence[tuple[float, float]]
+"""Pairs of a second and a value."""
 
 
-def chart(result: Row) -> str:
-    seconds = result["timeline"]
-    step = WIDTH / max(1, len(seconds))
-    most = max([second["answered"] for second in seconds] or [1]) or 1
-    slowest = max([second["p99Milliseconds"] for second in seconds] or [1]) or 1
-    parts = [
-        *(_bar(number, second, step, most) for number, second in enumerate(seconds)),
-        *(_band(fault, step) for fault in result["faults"] if fault["targets"]),
-        _latencies(seconds, step, slowest),
-        *(_leader(leader, step) for leader in _successors(result["leaders"])),
-        *_axes(len(seconds), step, most, slowest),
-    ]
-    label = "Requests answered each second, and their latency"
-    size = f'viewBox="0 0 {WIDTH} {HEIGHT}"'
-    return f'<svg {size} role="img" aria-label="{label}">{"".join(parts)}</svg>'
+class Chart:
+    """The lanes of one result."""
+
+    def __init__(self, result: Row) -> None:
+        self._result = result
+        self._seconds = max(result["figures"].get("seconds") or 0, 1.0)
+        self._faults = [fault for fault in result["faults"] if fault["targets"]]
+
+    def application(self) -> str:
+        """Return the lanes of faults, checks, Kubernetes events and leader changes."""
+        checks = (check for check in self._result["checks"] if check["answers"])
+        lanes = [*self._fault_lanes(), *map(self._check_lane, checks)]
+        return self._frame([*lanes, self._event_lane(), self._leader_lane()])
+
+    def load(self) -> str:
+        """Return the lanes of the load's throughput and latency."""
+        rows = [*enumerate(self._result["timeline"])]
+        done, failed, p99 = (
+            [(second, row[key]) for second, row in rows]
+            for key in ("answered", "failed", "p99Milliseconds")
+        )
+        lanes = [self._plot("Responses", "per second", done, "")]
+        if any(value for _, value in failed):
+            lanes.append(self._plot("Failed requests", "per second", failed, "bad"))
+        return self._frame([*lanes, self._plot("p99 latency", "ms", p99, "late")])
+
+    def _x(self, at_s: float) -> float:
+        return min(100.0, max(0.0, 100 * at_s / self._seconds))
+
+    def _span(self, kind: str, at_s: float, for_s: float, title: str = "", text: str = "") -> str:
+        left, right = self._x(at_s), self._x(at_s + for_s)
+        label = escape(text) if right - left >= LABEL_PERCENT else ""
+        place = f'style="left:{left:.2f}%;width:{right - left:.2f}%"'
+        return f'<i class="{kind}" {place} title="{escape(title)}">{label}</i>'
+
+    def _frame(self, lanes: Iterable[str]) -> str:
+        step = _round_up(self._seconds / 6, (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600))
+        ticks = "".join(
+            f'<b style="left:{self._x(n * step):.2f}%">{_time(n * step)}</b>'
+            for n in range(int(self._seconds * 0.96 // step) + 1)
+        )
+        axis = _lane("", "", ticks, "axis")
+        grid = f"--step:{self._x(step):.3f}%"
+        return f'<div class="lanes" style="{grid}">{"".join(lanes)}{axis}</div>'
+
+    def _distinct(self, rows: Iterable[Row]) -> list[Row]:
+        """Keep the first row of each column."""
+        columns: dict[int, Row] = {}
+        for row in rows:
+            columns.setdefault(int(self._x(row["atSeconds"]) * COLUMNS / 100), row)
+        return [*columns.values()]
+
+    def _bands(self) -> str:
+        faults = self._distinct(self._faults)
+        return "".join(self._span("band", f["atSeconds"], f["forSeconds"]) for f in faults)
+
+    def _fault_lanes(self) -> Iterator[str]:
+        groups: dict[str, list[Row]] = {}
+        for fault in self._result["faults"]:
+            groups.setdefault(fault.get("place", fault["action"]), []).append(fault)
+        for faults in groups.values():
+            names = sorted({name for fault in faults for name in fault["targets"]})
+            title = ": ".join(filter(None, (faults[0]["action"], faults[0].get("name"))))
+            marks = (
+                self._span(
+                    "fault" if f.get("tookEffect", True) else "fault unproven",
+                    f["atSeconds"], f["forSeconds"], summaries.fault_result(f),
+                    f"{f['forSeconds']:g} s" if f.get("tookEffect", True) else "no evidence",
+                )
+                for f in self._distinct(faults)
+            )  # fmt: skip
+            yield _lane(title, evidence.listed(names, 2) or "no target", "".join(marks), "thin")
+
+    def _check_lane(self, check: Row) -> str:
+        after_s, for_s = check.get("afterSeconds", 0), check.get("forSeconds") or self._seconds
+        outages = (
+            self._span("outage", o["atSeconds"], o["forSeconds"],
+                       f"{o['forSeconds']:g} s: {o['problem']}", f"{o['forSeconds']:.1f} s")
+            for o in check.get("outages", ())
+        )  # fmt: skip
+        strip = f'<div class="strip">{self._span("up", after_s, for_s)}{"".join(outages)}</div>'
+        latency = self._bars(check.get("slowestMilliseconds", ()), "", " ms")
+        result = f"check, {summaries.check_result(check)}"
+        return _lane(check["name"], result, self._bands() + latency + strip, "check")
+
+    def _event_lane(self) -> str:
+        events = sorted(self._result.get("events", ()), key=lambda e: e["type"] == "Normal")
+        marks = [
+            (e["atSeconds"], "event" if e["type"] == "Normal" else "event warning", e["reason"],
+             f"{e['object']}: {e['reason']}: {e['message']}")
+            for e in self._distinct(events)
+        ]  # fmt: skip
+        return _lane("Kubernetes events", "", self._markers(marks), "marks") if marks else ""
+
+    def _leader_lane(self) -> str:
+        marks = [
+            (row["atSeconds"], "event", row["name"], f"new {row['kind']} leader: {row['name']}")
+            for row in self._distinct(leader_changes(self._result))
+        ]
+        return _lane("New leaders", "", self._markers(marks), "marks") if marks else ""
+
+    def _markers(self, marks: Iterable[tuple[float, str, str, str]]) -> str:
+        """Draw each marker, with its label where the previous label leaves room."""
+        parts, free = [], 0.0
+        for at_s, kind, label, title in sorted(marks):
+            parts.append(self._span(kind, at_s, 0, title))
+            if free <= (x := self._x(at_s)) <= 100 - 2 * LABEL_PERCENT:
+                parts.append(f'<b style="left:{x:.2f}%">{escape(label)}</b>')
+                free = x + 2 * LABEL_PERCENT
+        return "".join(parts)
+
+    def _plot(self, title: str, unit: str, series: Series, kind: str) -> str:
+        return _lane(title, unit, self._bands() + self._bars(series, kind, ""), "plot")
+
+    def _bars(self, series: Series, kind: str, unit: str) -> str:
+        """Draw the highest value of each column, on a linear scale from 0."""
+        width_s = math.ceil(self._seconds / COLUMNS)
+        columns: dict[int, float] = {}
+        for second, value in series:
+            start_s = int(second // width_s) * width_s
+            columns[start_s] = max(columns.get(start_s, 0), value)
+        if not columns:
+            return ""
+        highest = max(*columns.values(), 1)
+        top = _round_up(highest, [n * 10 ** int(math.log10(highest)) for n in (1, 2, 4, 6, 8, 10)])
+        path = "".join(f"M{s} {top:g}v{-v:g}h{0.85 * width_s:g}v{v:g}z" for s, v in columns.items())
+        box = f'viewBox="0 0 {self._seconds:g} {top:g}" preserveAspectRatio="none"'
+        scale = f"<u>{top:,g}{unit}</u><u>{top / 2:,g}{unit}</u><u>0</u>"
+        return f'<div class="bars {kind}"><svg {box}><path d="{path}"/></svg>{scale}</div>'
 
 
-def _band(fault: Row, step: float) -> str:
-    x, width = fault["atSeconds"] * step, max(2.0, fault["forSeconds"] * step)
-    opacity = 0.16 if fault["forSeconds"] else 0.8
-    width = min(width, WIDTH - x)
-    title = escape(f"{fault['action']} {', '.join(fault['targets'])}")
-    return (
-        f'<rect x="{x:.1f}" y="{TOP}" width="{max(0.0, width):.1f}" height="{PLOT}" '
-        f'fill="var(--bad)" opacity="{opacity}"><title>{title}</title></rect>'
-    )
-
-
-def _bar(number: int, second: Row, step: float, most: int) -> str:
-    height = PLOT * second["answered"] / most
-    x, y = number * step, TOP + PLOT - height
-    text = f"{second['answered']} answered, {second['failed']} failed"
-    return (
-        f'<rect x="{x:.1f}" y="{y:.1f}" width="{max(0.5, step * 0.8):.1f}" height="{height:.1f}" '
-        f'fill="var(--bar)"><title>second {number}: {text}</title></rect>'
-    )
-
-
-def _latencies(seconds: Sequence[Row], step: float, slowest: float) -> str:
-    heights = [PLOT * (1 - second["p99Milliseconds"] / slowest) for second in seconds]
-    points = " ".join(
-        f"{(number + 0.4) * step:.1f},{TOP + height:.1f}" for number, height in enumerate(heights)
-    )
-    return f'<polyline points="{points}" fill="none" stroke="var(--late)" stroke-width="2"/>'
-
-
-def _successors(leaders: Sequence[Row]) -> Iterator[Row]:
-    """The first of each kind has led before the run."""
+def leader_changes(result: Row) -> Iterator[Row]:
+    """Yield the new leaders. The first row of each kind is the leader from before the run."""
     known = set()
-    for leader in leaders:
+    for leader in result["leaders"]:
         if leader["kind"] in known and leader["name"]:
             yield leader
         known.add(leader["kind"])
 
 
-def _leader(leader: Row, step: float) -> str:
-    x = leader["atSeconds"] * step
-    title = escape(f"{leader['kind']}: {leader['name']}")
-    points = f"{x - 5:.1f},{TOP - 10} {x + 5:.1f},{TOP - 10} {x:.1f},{TOP - 1}"
-    return f'<polygon points="{points}" fill="var(--ink)"><title>{title}</title></polygon>'
+def _lane(title: str, detail: str, content: str, kind: str) -> str:
+    label = f'<div class="label"><strong>{escape(title)}</strong> {escape(detail)}</div>'
+    return f'<div class="lane {kind}">{label}<div class="track">{content}</div></div>'
 
 
-def _axes(count: int, step: float, most: int, slowest: float) -> list[str]:
-    every = next((e for e in (1, 5, 10, 30, 60, 120, 300, 600) if count / e <= 8), 3600)
-    floor = TOP + PLOT
-    line = f'<line x1="0" x2="{WIDTH}" y1="{floor}" y2="{floor}" stroke="var(--line)"/>'
-    marks = [
-        f'<text x="{second * step:.1f}" y="{floor + 22}">{second} s</text>'
-        for second in range(0, count, every)
-        if (count - second) * step > LABEL
-    ]
-    sides = [
-        f'<text x="0" y="{TOP - 18}">up to {most:,} requests/s</text>',
-        f'<text x="{WIDTH}" y="{TOP - 18}" text-anchor="end">up to {slowest:,.0f} ms</text>',
-    ]
-    return [line, *marks, *sides]
+def _round_up(value: float, steps: Sequence[float]) -> float:
+    """Return the first step that is at least `value`, or a multiple of the last step."""
+    return next((step for step in steps if step >= value), steps[-1] * math.ceil(value / steps[-1]))
+
+
+def _time(seconds: float) -> str:
+    if seconds >= 3600 and not seconds % 3600:
+        return f"{seconds / 3600:g} h"
+    return f"{seconds / 60:g} min" if seconds >= 120 and not seconds % 60 else f"{seconds:g} s"

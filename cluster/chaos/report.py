@@ -1,64 +1,114 @@
-"""A result as one page that needs nothing else: figures, a chart, what was broken. Pure."""
+"""Renders a result as one self-contained HTML page. All text is escaped. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from html import escape
 from importlib import resources
 from string import Template
 from typing import Any
 
-from cluster.chaos import comparison, targets
-from cluster.chaos.chart import LEGEND, chart
+from cluster.chaos import comparison, evidence, summaries
+from cluster.chaos.chart import Chart, leader_changes
 from cluster.chaos.verdict import Row
 
-CARDS = (
+Cards = Sequence[tuple[str, str, str]]
+"""The key of a measurement in the result, its label and its unit."""
+CARDS: Cards = (
     ("acknowledgedWrites", "writes acknowledged", ""),
-    ("lostWrites", "of them lost", ""),
-    ("wrongAnswers", "wrong answers", ""),
-    ("longestOutageSeconds", "longest outage", " s"),
-    ("p99Milliseconds", "latency, 99th percentile", " ms"),
-    ("wholeAgainAfterSeconds", "whole again after", " s"),
+    ("lostWrites", "writes lost", ""),
+    ("wrongAnswers", "wrong responses", ""),
+    ("longestOutageSeconds", "longest API outage", " s"),
+    ("p99Milliseconds", "p99 API latency", " ms"),
+    ("wholeAgainAfterSeconds", "recovery time of components", " s"),
+)
+ROWS_MAX, ROWS_OPEN = 1000, 12
+LEGEND = (
+    "Each check's strip is green while its probes succeed and red during an outage. The bars above "
+    "it show the slowest successful probe of each second. Shading marks the faults."
+)
+LOAD = (
+    "These numbers describe the requests that raykube itself sent to the API servers during the "
+    "run. They say nothing about your application."
 )
 
 
-def page(result: Row, cards: Sequence[tuple[str, str, str]] = CARDS) -> str:
-    """HTML. Every text of the user is shown as text. `cards`: figures with a text and a unit."""
-    figures = {**result["figures"], "wrongAnswers": result.get("wrongAnswers")}
-    shown = "".join(_card(figures[name], text, unit) for name, text, unit in cards)
-    objectives = map(_objective, result["objectives"])
-    faults, checks = map(_fault, result["faults"]), map(_check, result["checks"])
-    return _page(
-        result["experiment"],
-        _verdict(result),
-        f'<div class="cards">{shown}</div>',
-        f"<h2>Second by second</h2>{chart(result)}{_soft(LEGEND)}",
-        _table("Objectives", ("What", "Measured", "Limit", ""), *objectives),
-        _table("What was broken", ("At", "Action", "Target", "For"), *faults),
-        _table("Checks", ("Check", "Failed", "Longest", "Last problem"), *checks),
-        f"<h2>How to repeat it</h2>{_origin(result)}",
-    )
+def page(result: Row, cards: Cards | None = None) -> str:
+    """Return the report of an experiment or, with `cards`, of a stress test."""
+    if cards is None:
+        sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
+    else:
+        sections = [*_load(result, "Load", "", cards), *_application(result)]
+    origin = f"<h2>How to repeat it</h2>{_origin(result)}"
+    return _page(result["experiment"], _verdict(result), *sections, origin)
 
 
 def comparison_page(one: Row, other: Row) -> str:
-    runs = (
-        f"<h2>{escape(run['experiment'])}</h2>{_verdict(run)}{chart(run)}{_origin(run)}"
-        for run in (one, other)
+    def run(result: Row) -> str:
+        chart = Chart(result)
+        lanes = chart.application() * bool(result["faults"] or result["checks"])
+        lanes += chart.load() * result.get("hasLoad", True)
+        return f"<h2>{escape(result['experiment'])}</h2>{_verdict(result)}{lanes}{_origin(result)}"
+
+    head, *rows = comparison.table(one, other)
+    return _page("Two runs compared", _table("Measurements", head, rows), run(one), run(other))
+
+
+def _application(result: Row) -> Iterator[str]:
+    checks, faults = result["checks"], result["faults"]
+    probed = [check for check in checks if check["answers"]]
+    if probed or faults:
+        yield "<h2>Application and faults</h2>" if checks else "<h2>Faults</h2>"
+        yield f'<div class="cards">{"".join(_application_cards(probed, faults))}</div>'
+        yield Chart(result).application()
+        yield _soft(LEGEND if probed else "The experiment has no checks of an application.")
+    head = ("Check", "Result", "Longest outage", "Limit", "Failed probes", "Last problem")
+    yield _table("Checks", head, map(_check, checks))
+    yield _table("Faults", ("At", "Action", "Targets", "For", "Evidence"), map(_fault, faults))
+    leaders = (
+        {"atSeconds": row["atSeconds"], "object": row["name"], "reason": "NewLeader", "message": ""}
+        for row in leader_changes(result)
     )
-    figures = _table("Figures", *comparison.table(one, other))
-    return _page("Two runs compared", figures, *runs, _soft(LEGEND))
+    events = sorted([*result.get("events", ()), *leaders], key=lambda row: row["atSeconds"])
+    yield _table("Events", ("At", "Object", "Reason", "Message"), map(_event, events))
+    if omitted := result.get("omittedEvents"):
+        yield _soft(f"{omitted:,} later events were not recorded.")
+
+
+def _application_cards(checks: Sequence[Row], faults: Sequence[Row]) -> Iterator[str]:
+    if checks:
+        held = sum(not check["broken"] for check in checks)
+        yield _card(f"{held} of {len(checks)}", "checks held")
+        longest = max(checks, key=lambda check: check["longestOutageSeconds"])
+        at_least = "" if longest.get("heldAtEnd", True) else "over "
+        yield _card(f"{at_least}{longest['longestOutageSeconds']:g} s", "longest outage of a check")
+    if faults:
+        proven = sum(fault.get("tookEffect", False) for fault in faults)
+        yield _card(f"{proven:,} of {len(faults):,}", "faults had an observed effect")
+
+
+def _load(result: Row, title: str, text: str, cards: Cards) -> Iterator[str]:
+    if result.get("hasLoad", True):
+        figures = {**result["figures"], "wrongAnswers": result.get("wrongAnswers")}
+        shown = "".join(_card(_amount(figures[key], unit), label) for key, label, unit in cards)
+        yield f'<h2>{title}</h2>{_soft(text)}<div class="cards">{shown}</div>{Chart(result).load()}'
+    head = ("Objective", "Result", "Measured", "Limit")
+    yield _table("Objectives", head, map(_objective, result["objectives"]))
 
 
 def _page(title: str, *parts: str) -> str:
     template = resources.files(__package__).joinpath("report.html").read_text(encoding="utf-8")
-    return Template(template).substitute(title=escape(title), body="\n".join(parts))
+    body = "\n".join(filter(None, parts))
+    return Template(template).substitute(title=escape(title), body=body)
 
 
 def _verdict(result: Row) -> str:
     verdict = escape(result["verdict"])
-    reasons = "".join(f"<p>{escape(reason)}</p>" for reason in result["reasons"])
-    badge = f'<p><span class="verdict {verdict}">{verdict}</span></p>'
-    return _soft(result["description"]) + badge + reasons
+    note = " A baseline, without faults." if result.get("baseline") else ""
+    texts = [*result["reasons"], *(f"Warning: {text}" for text in result.get("warnings", ()))]
+    reasons = "".join(f"<li>{escape(text)}</li>" for text in texts)
+    badge = f'<p><span class="verdict {verdict}">{verdict}</span>{note}</p>'
+    return _soft(result["description"]) + badge + f"<ul>{reasons}</ul>" * bool(reasons)
 
 
 def _origin(result: Row) -> str:
@@ -67,35 +117,63 @@ def _origin(result: Row) -> str:
 
 
 def _soft(text: str) -> str:
-    return f'<p class="soft">{escape(text)}</p>'
+    return f'<p class="soft">{escape(text)}</p>' if text else ""
 
 
-def _card(value: Any, text: str, unit: str) -> str:
-    shown = "not known" if value is None else f"{value:,}{unit}"
-    return f"<div><b>{escape(shown)}</b><span>{escape(text)}</span></div>"
+def _amount(value: Any, unit: str) -> str:
+    return "unknown" if value is None else f"{value:,}{unit}"
 
 
-def _table(title: str, head: Sequence[str], *rows: Sequence[str]) -> str:
-    """Nothing if there are no rows."""
-    lines = _row("th", head) + "".join(_row("td", row) for row in rows)
-    return f'<h2>{title}</h2><div class="scroll"><table>{lines}</table></div>' if rows else ""
+def _card(value: str, label: str) -> str:
+    return f"<div><b>{escape(value)}</b><span>{escape(label)}</span></div>"
 
 
-def _row(tag: str, cells: Sequence[str]) -> str:
-    return "<tr>" + "".join(f"<{tag}>{escape(cell)}</{tag}>" for cell in cells) + "</tr>"
+def _table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return nothing for a table without rows. A long table is collapsed."""
+    if not (found := [*rows]):
+        return ""
+    lines = "".join(
+        "<tr>"
+        + "".join(
+            f'<td data-name="{escape(name)}">{escape(cell)}</td>'
+            for name, cell in zip(head, row, strict=True)
+        )
+        + "</tr>"
+        for row in found[:ROWS_MAX]
+    )
+    names = "".join(f"<th>{escape(name)}</th>" for name in head)
+    table = f"<table><thead><tr>{names}</tr></thead>{lines}</table>"
+    if len(found) > ROWS_OPEN and title in ("Faults", "Events"):
+        count = f"the first {ROWS_MAX:,} of " * (len(found) > ROWS_MAX) + f"{len(found):,}"
+        table = f"<details><summary>Show {count} {title.lower()}</summary>{table}</details>"
+    return f"<h3>{title}</h3>{table}"
 
 
 def _objective(row: Row) -> Sequence[str]:
-    measured, limit = (f"{row[name]:g} {row['unit']}" for name in ("measured", "limit"))
-    return row["name"], measured, limit, "met" if row["met"] else "MISSED"
+    measured = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']}"
+    return row["name"], summaries.objective_result(row), measured, f"{row['limit']:g} {row['unit']}"
 
 
 def _fault(fault: Row) -> Sequence[str]:
-    what = targets.told(fault["targets"], fault["problem"])
     lasted = f"{fault['forSeconds']:g} s" if fault["forSeconds"] else ""
-    return f"{fault['atSeconds']:.1f} s", fault["action"], what, lasted
+    action = ": ".join(filter(None, (fault["action"], fault.get("name"))))
+    hit = evidence.listed(fault["targets"], 20)
+    return f"{fault['atSeconds']:.1f} s", action, hit, lasted, summaries.fault_result(fault)
 
 
 def _check(check: Row) -> Sequence[str]:
-    failed = f"{check['failures']} of {check['answers']}"
-    return check["name"], failed, f"{check['longestOutageSeconds']} s", check["lastProblem"]
+    limit_s, is_probed = check.get("limitSeconds"), bool(check["answers"])
+    return (
+        check["name"],
+        summaries.check_result(check),
+        f"{check['longestOutageSeconds']:g} s" * is_probed,
+        "none" if limit_s is None else f"{limit_s:g} s",
+        f"{check['failures']:,} of {check['answers']:,}" * is_probed,
+        check["lastProblem"],
+    )
+
+
+def _event(event: Row) -> Sequence[str]:
+    reason = event["reason"] + " (warning)" * (event.get("type") == "Warning")
+    name = " ".join(filter(None, (event.get("namespace"), event["object"])))
+    return f"{event['atSeconds']:.1f} s", name, reason, event["message"]
