@@ -115,7 +115,7 @@ class Fault:
         return share >= 1.0 or self._context.seams.randomness.random() < share
 
     async def _do(self, handler: Handler, call: Call) -> Response | None:
-        if self._rule.effect != rules.OLD_STATE:
+        if self._rule.effect in (rules.ERROR, rules.DELAY, rules.LOST_ANSWER, rules.STOP):
             self._observed["requests hit"] += 1
         match self._rule.effect:
             case rules.ERROR:
