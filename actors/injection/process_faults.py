@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from actors.injection import REPLY_S, Fault, Injection, Undo, ray_daemons
+from actors.injection import REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
 from actors.seams import Seams
@@ -35,6 +35,7 @@ def faults(seams: Seams) -> dict[str, Fault]:
         "descriptors": Fault(_descriptors),
         "raylet": Fault(_raylet),
         "ray-head": Fault(_ray_head, check=_check_ray_head),
+        **emulated_host.faults(),
     }
 
 

@@ -89,47 +89,56 @@ def _daemons() -> Iterator[Daemon]:
 
 def kill_raylet(for_s: float, end_file: str) -> None:
     """That of this process: nothing runs on its machine until it is back."""
-    kill(_own_raylet(), for_s, end_file)
+    kill(own_raylet(), for_s, end_file)
+
+
+def find_head() -> Daemon | None:
+    """Return the head of this process's Ray cluster if it runs on this host."""
+    session = own_raylet().session
+    heads = (each for each in _daemons() if each.words and os.path.basename(each.words[0]) == HEAD)
+    return next((head for head in heads if head.session == session), None)
 
 
 def local_head() -> Daemon:
     """Return Ray's head. Raises ActorError if it is on another host or would lose its data."""
-    own = _own_raylet()
-    for each in _daemons():
-        program = os.path.basename(each.words[0]) if each.words else ""
-        if program == HEAD and each.session == own.session:
-            break
-    else:
-        raise ActorError(f"Ray's head is at {own.option('--gcs-address')}, not on this machine")
-    if not each.keeps_its_data:
+    if (head := find_head()) is None:
+        address = own_raylet().option("--gcs-address")
+        raise ActorError(f"Ray's head is at {address}, not on this host")
+    if not head.keeps_its_data:
         raise ActorError(
             "Ray's head has its data in memory only: its loss would end the Ray cluster. Start it "
             "with RAY_gcs_storage=rocksdb and RAY_gcs_storage_path=FOLDER in its environment"
         )
-    return each
+    return head
 
 
-def _own_raylet() -> Daemon:
+def own_raylet() -> Daemon:
     return Daemon.of(int(os.environ["RAY_RAYLET_PID"]))
 
 
 def kill(daemon: Daemon, for_s: float, end_file: str) -> None:
-    """Kill a daemon, and start it again after `for_s` or as soon as `end_file` exists.
+    """Kill a daemon, and start it again after `for_s` or as soon as `end_file` exists."""
+    detach(__name__, str(daemon.pid), str(for_s), end_file)
 
-    A detached process does this, because Ray kills the children of its workers.
-    """
-    program = [sys.executable, "-m", __name__, str(daemon.pid), str(for_s), end_file]
-    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *program]
+
+def detach(module: str, *arguments: str) -> None:
+    """Run a module in a process that is not a child, because Ray kills its workers' children."""
+    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", sys.executable, "-m", module, *arguments]
     subprocess.run(shell, check=True, process_group=0)
+
+
+def wait(for_s: float, end_file: str) -> None:
+    """Sleep for the time of a fault, or until `end_file` exists."""
+    end_s = time.monotonic() + for_s
+    while time.monotonic() < end_s and not os.path.exists(end_file):
+        time.sleep(0.1)
 
 
 def main(pid: int, for_s: float, end_file: str) -> None:
     time.sleep(REPLY_S)
     found = Daemon.of(pid)
     os.kill(pid, signal.SIGKILL)
-    end_s = time.monotonic() + for_s
-    while time.monotonic() < end_s and not os.path.exists(end_file):
-        time.sleep(0.1)
+    wait(for_s, end_file)
     found.start_again()
 
 

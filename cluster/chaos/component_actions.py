@@ -9,6 +9,7 @@ from actors.errors import ActorError, HostUnavailable
 from actors.injection import Evidence
 from actors.seams import Randomness
 from cluster.chaos import draining, partitions, targets
+from cluster.chaos.components import is_this_host
 from cluster.chaos.injector import Injector, NoTarget
 from cluster.chaos.selection import Selection
 from cluster.chaos.targets import Picture
@@ -48,11 +49,11 @@ class ComponentActions:
 
     def _on_other_hosts(self, names: list[str]) -> list[str]:
         picture = self._components.picture()
-        found = [name for name in names if not picture[name].get("with_supervisor", True)]
+        found = [name for name in names if not is_this_host(picture[name]["host"])]
         if not found:
             raise ActorError(
-                "every match is on the host of the supervisor, where the experiment itself runs; "
-                "choose a component on another emulated host"
+                "every match is on the host where the experiment itself runs; choose a component "
+                "on another host from `raykube hosts create`"
             )
         return found
 
@@ -145,11 +146,8 @@ class ComponentActions:
         await asyncio.gather(
             *(self._components.inject(_running(host, before), injection) for host in hosts)
         )
-        affected = sorted(set().union(*hosts))
+        affected = sorted(name for host in hosts for name in host if before[name]["pid"])
         injector.hit(*affected)
-        for name in affected:
-            if not before[name].get("pid"):
-                injector.observed(name, {"components already down": 1})
         self._observe_processes(affected, before, silence=self._fault.action == "UnplugHost")
 
     async def _kill_ray_head(self) -> None:

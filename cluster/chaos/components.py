@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -13,6 +14,7 @@ from actors import control, discovery
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection, process_faults
 from actors.injection.inject import EVIDENCE
+from actors.placement import Machine
 from cluster.chaos.targets import Picture
 from cluster.compose import store_access
 from cluster.compose.adding import EXPERIMENT_CONTROLLER
@@ -127,6 +129,17 @@ class RunningComponents:
         for name, places in store_access.places(self._folder).items():
             found[name] = sorted({*found.get(name, []), *places})
         return found
+
+
+def is_this_host(pin: str) -> bool:
+    """Return whether a component with this `Machine.pin` runs on the host of this process."""
+    address = Machine.pinned(pin).address
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return True
 
 
 async def _in_thread(work: Callable[[], Any]) -> Any:

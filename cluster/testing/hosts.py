@@ -8,6 +8,7 @@ behind; otherwise they stay until `remove`, also for other processes, by `state`
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import secrets
 import signal
@@ -21,6 +22,7 @@ from typing import Any
 
 from actors.hosts import ray_lean
 from actors.hosts.ray_head import SETTINGS
+from actors.injection import emulated_host
 
 PORT = 6379
 START_TIMEOUT_S = 600.0
@@ -194,12 +196,13 @@ class Hosts:
             options.append(f"--labels=host=h{number}")
         if number == 1:
             options += ["--include-dashboard=false", f"--temp-dir={self.disk}/ray"]
+        wiring = json.dumps([self._switch, f"v{number}", self.disk])
         log = Path(self._folder) / f"h{number}.log"
         starting = [sys.executable, "-m", "ray.scripts.scripts", "start", *options]
         with log.open("wb") as output:
             done = subprocess.run(
                 [*self.inside(number), *starting],
-                env=self.environment,
+                env=self.environment | {emulated_host.VARIABLE: wiring},
                 cwd="/",
                 stdin=subprocess.DEVNULL,
                 stdout=output,
