@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import pytest
-from cluster_commands import RAYKUBE
+from cluster_commands import RAYKUBE, stoppable
 from patience import eventually, seconds, timeout
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "guestbook" / "guestbook.yaml"
@@ -37,7 +37,6 @@ spec:
       - {name: c, image: host, command: [sleep, "100000"]}
 """
 
-UNTIL_SIGTERM = ("sh", "-c", "trap exit TERM; sleep 100000 & wait")
 HEALTHY = "jsonpath={.status.currentHealthy}"
 
 
@@ -133,7 +132,9 @@ EVICTIONS = """
 
 def test_an_experiment_evicts_pods_as_far_as_their_budgets_allow(cluster, tmp_path):
     for name in ("spare", "needed"):
-        cluster.kubectl("create", "deployment", name, "--image=host", "--", *UNTIL_SIGTERM)
+        cluster.kubectl(
+            "create", "deployment", name, "--image=host", "--", *stoppable("sleep 100000")
+        )
         cluster.kubectl("rollout", "status", f"deployment/{name}", timeout())
     cluster.kubectl("create", "pdb", "needed", "--selector=app=needed", "--min-available=1")
     eventually(lambda: "1" in cluster.kubectl("get", "pdb", "needed", "-o", HEALTHY).stdout)

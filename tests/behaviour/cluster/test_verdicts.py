@@ -1,0 +1,307 @@
+"""An experiment on a user's application passes only with evidence, and leaves nothing behind."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import json
+import os
+import random
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+import pytest
+import yaml
+from cluster_commands import RAYKUBE, Cluster
+from patience import eventually, seconds, timeout
+
+from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
+from cluster.chaos.components import RunningComponents
+from cluster.client import Client
+
+SHOP = "verdicts"
+SERVER = """
+import http.server, os, signal, socket, threading, time
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200); self.end_headers(); self.wfile.write(b"Welcome")
+    def log_message(self, *_): pass
+def work():
+    while True:
+        time.sleep(0.2)
+        try: open("/data/file", "w").write("x"); socket.getaddrinfo("web", 80)
+        except OSError: pass
+threading.Thread(target=work, daemon=True).start()
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
+"""
+POD = {
+    "terminationGracePeriodSeconds": 1,
+    "volumes": [{"name": "data", "emptyDir": {}}],
+    "containers": [{
+        "name": "server", "image": "raykube.dev/host-files",
+        "command": ["python3", "-S", "-c", SERVER],
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+        "readinessProbe": {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 30},
+    }],
+}  # fmt: skip
+
+
+def pods(name: str) -> dict[str, Any]:
+    return {"pods": {"namespace": SHOP, "selector": f"app={name}"}}
+
+
+def check(name: str, **more: Any) -> dict[str, Any]:
+    http = {"url": f"http://{name}.{SHOP}.svc/", "contains": "Welcome"}
+    return {"name": name, "http": http, "every": "200ms", "timeout": f"{seconds(5):g}s", **more}
+
+
+def document(*faults: dict[str, Any], **spec: Any) -> dict[str, Any]:
+    head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
+    usual = {"duration": "1s", "load": {"clients": 0}}
+    timed = [{"after": "0s", **fault} for fault in faults]
+    return {**head, "metadata": {"name": "mine"}, "spec": {**usual, "faults": timed, **spec}}
+
+
+def start_pods(cluster: Cluster, *names: str) -> None:
+    """Start a pod without a controller, and its Service, for each name."""
+    objects: list[dict[str, Any]] = []
+    for name in names:
+        metadata = {"name": name, "labels": {"app": name}}
+        service = {"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]}
+        objects.append({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": POD})
+        objects.append(
+            {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service}
+        )
+    cluster.kubectl("apply", "-n", SHOP, "-f", "-", stdin=yaml.safe_dump_all(objects))
+    cluster.kubectl("wait", "-n", SHOP, "--for=condition=Ready", "pod", *names, timeout())
+
+
+@pytest.fixture(scope="module")
+def shop(cluster: Cluster) -> Iterator[Cluster]:
+    cluster.kubectl("create", "namespace", SHOP)
+    eventually(lambda: cluster.out("get", "serviceaccounts", "-n", SHOP, "-o", "name"))
+    start_pods(cluster, "web", "doomed")
+    yield cluster
+    cluster.kubectl("delete", "namespace", SHOP, timeout())
+
+
+def perform(cluster: Cluster, *documents: dict[str, Any]) -> list[dict[str, Any]]:
+    """Run experiments at the same time, in this process."""
+
+    async def main() -> list[dict[str, Any]]:
+        requests = (execution.Request(experiment.read(each), 1, b"", "") for each in documents)
+        folder = str(cluster.folder)
+        return await asyncio.gather(*(execution.perform(folder, r, print) for r in requests))
+
+    return asyncio.run(main())
+
+
+def written(tmp_path: Path, content: dict[str, Any]) -> str:
+    (file := tmp_path / "mine.yaml").write_text(yaml.safe_dump(content))
+    return str(file)
+
+
+def test_an_application_that_never_returns_fails_and_the_users_namespace_is_untouched(
+    shop: Cluster, tmp_path: Path
+) -> None:
+    shop.kubectl("create", "namespace", "chaos")
+    shop.kubectl("create", "configmap", "object-0", "-n", "chaos", "--from-literal=mine=yes")
+    delete = {"action": "DeletePod", "target": pods("doomed"), "gracePeriodSeconds": 0}
+    spec = {"load": {"clients": 2}, "objectives": {"recovery": "3s"}}
+    tolerant = check("doomed", longestOutage="1h", timeout="1s")
+    file, junit = written(tmp_path, document(delete, checks=[tolerant], **spec)), tmp_path / "j.xml"
+    assert "1 of: doomed" in shop.raykube("chaos", "run", file, "--dry-run").stdout
+    done = shop.raykube("chaos", "run", file, "-o", "json", f"--junit={junit}", check=False)
+    kept = shop.get("configmap", "object-0", "-n", "chaos")["data"]
+    shop.kubectl("delete", "namespace", "chaos", timeout())
+    result = json.loads(done.stdout)
+    assert (done.returncode, result["verdict"], kept) == (1, "Failed", {"mine": "yes"})
+    assert result["reasons"][0].startswith("check doomed does not hold at the end")
+    assert result["faults"][0]["evidence"] == {"pods deleted": 1}
+    failed = [c.get("name") for c in ElementTree.parse(junit).findall(".//testcase[failure]")]
+    assert failed == ["verdict", "check doomed"]
+    assert "chaos" not in shop.out("get", "namespaces")
+
+
+NODE = {"name": "node-2"}
+EVERY_ACTION = [
+    *({"action": name, "target": NODE}
+      for name in ("Kill", "Restart", "PowerOff", "Pause", "Partition", "CPU", "Memory", "Drain",
+                   "FileDescriptors", "KillRaylet")),
+    {"action": "Network", "target": NODE, "network": {"delay": "1ms"}},
+    {"action": "Clock", "target": NODE, "clock": {"ahead": "1s"}},
+    {"action": "Disk", "target": {"kind": "store"}, "disk": {"torn": True}},
+    {"action": "API", "target": {"kind": "api-server"}, "api": {"effect": "Error"}},
+    {"action": "DNS", "target": {"kind": "node"}, "dns": {"effect": "SERVFAIL"}},
+    {"action": "PIDs", "target": NODE},
+    {"action": "KillRayHead"},
+    {"action": "SwitchOffHost", "target": NODE},
+    {"action": "UnplugHost", "target": NODE},
+    {"action": "DeletePod", "target": pods("web")},
+    {"action": "EvictPod", "target": pods("web")},
+]  # fmt: skip
+IN_PODS = {
+    "kill": {"action": "KillContainer"},
+    "fail": {"action": "FailPod"},
+    "pause": {"action": "Pause"},
+    "cpu": {"action": "CPU", "processes": 1, "loadPercent": 20},
+    "memory": {"action": "Memory", "memory": "16Mi"},
+    "clock": {"action": "Clock", "clock": {"ahead": "1h"}},
+    "io": {"action": "IO", "io": {"volumePath": "/data", "errno": 5}},
+    "dns": {"action": "DNS", "dns": {"effect": "NXDOMAIN"}},
+    "http": {
+        "action": "HTTP",
+        "http": {"port": 8080, "replace": {"code": 503}, "phase": "Response"},
+    },
+    "cut": {"action": "Partition", "ports": [8080]},
+    "slow": {"action": "Network", "network": {"delay": "5ms"}},
+}
+
+
+def test_no_action_passes_if_its_injection_silently_does_nothing(
+    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inject = RunningComponents.inject
+
+    async def nothing(*_: Any, **__: Any) -> None:
+        pass
+
+    async def only_evidence(self: Any, name: str, injection: Any) -> Any:
+        return await inject(self, name, injection) if injection.fault == "evidence" else {}
+
+    monkeypatch.setattr(RunningComponents, "inject", only_evidence)
+    for owner, name in (
+        (RunningComponents, "kill"), (RunningComponents, "restart"), (Client, "delete"),
+        (Client, "patch"), (pod_actions, "evict"), ("cluster.chaos.draining._evict", None),
+    ):  # fmt: skip
+        monkeypatch.setattr(*filter(None, (owner, name)), nothing)
+    monkeypatch.setattr("cluster.chaos.component_actions.is_this_host", lambda _pin: False)
+    monkeypatch.setattr(evidence, "SLOW_S", 1.0)
+    monkeypatch.setattr(evidence, "LATE_S", 1.0)
+    faults = [*EVERY_ACTION, *({**fault, "target": pods("web")} for fault in IN_PODS.values())]
+    schema = yaml.safe_load(experiment.definition())["spec"]["versions"][0]["schema"]
+    spec = schema["openAPIV3Schema"]["properties"]["spec"]["properties"]
+    assert {f["action"] for f in faults} == {
+        *spec["faults"]["items"]["properties"]["action"]["enum"]
+    }
+    [result] = perform(shop, document(*({**fault, "for": "1s"} for fault in faults)))
+    assert result["verdict"] == "Undecided", result["reasons"]
+    assert len(result["faults"]) == len(faults)
+    for fault in result["faults"]:
+        assert (bool(fault["targets"]), fault["problem"], fault["evidence"]) == (True, "", {}), (
+            fault
+        )
+        assert "had no observed effect" in evidence.doubt(fault)
+
+
+@pytest.mark.more
+def test_every_fault_for_pods_has_evidence_and_the_pods_recover(shop: Cluster) -> None:
+    start_pods(shop, *IN_PODS)
+    faults = [{**f, "target": pods(name), "for": f"{seconds(3):g}s"} for name, f in IN_PODS.items()]
+    checks = [check(name, longestOutage="10m", timeout="2s") for name in IN_PODS]
+    [result] = perform(shop, document(*faults, checks=checks))
+    shop.kubectl("delete", "pods,services", "-n", SHOP, *IN_PODS)
+    assert result["verdict"] == "Passed", result["reasons"]
+    disturbed = {each["name"] for each in result["checks"] if each["failures"]}
+    assert disturbed >= {"kill", "fail", "pause", "http", "cut"}
+
+
+def typo(text: str, randomness: random.Random) -> str:
+    at = randomness.randrange(len(text))
+    return text[:at] + randomness.choice("qxz") + text[at:]
+
+
+def test_no_experiment_with_a_mistake_passes(
+    shop: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seed = int(os.environ.get("SEED", random.randrange(10**6)))
+    print(f"SEED={seed}")
+    randomness = random.Random(seed)
+    node = shop.get("pod", "web", "-n", SHOP)["spec"]["nodeName"]
+    selector = {"names": ["web"], "nodes": [node], "nodeSelector": f"kubernetes.io/hostname={node}"}
+    slow = {"action": "Network", "network": {"delay": "1ms"}, "ports": [8080], "for": "2s"}
+    slow["target"] = {"pods": pods("web")["pods"] | selector}
+    clock = {"action": "Clock", "clock": {"ahead": "1ms"}, "for": "1s"}
+    valid = document(slow, clock | {"target": {"name": "scheduler-0"}}, checks=[check("web")])
+
+    def mutant() -> dict[str, Any]:
+        spec = (found := copy.deepcopy(valid))["spec"]
+        first, second = spec["faults"]
+        chosen, http = first["target"]["pods"], spec["checks"][0]["http"]
+        owner, key = randomness.choice([
+            *((chosen, key) for key in ("namespace", "selector", "nodeSelector")),
+            (chosen["names"], 0), (chosen["nodes"], 0), (second["target"], "name"),
+            (first, "action"), (first, "for"), (second, "after"), (http, "contains"),
+        ])  # fmt: skip
+        owner, key, value = randomness.choice([
+            *[(owner, key, typo(owner[key], randomness))] * 8,
+            (first["target"], "zone", "nowhere"), (first, "ports", [8081]),
+            (first, "to", pods("nothing")), (second, "after", "2s"), (second, "for", "0s"),
+            (http, "status", 404), (http, "url", f"http://web.{SHOP}.svc:81/"),
+            (spec, "objectives", {"longestPodStart": "1m"}),
+        ])  # fmt: skip
+        owner[key] = value
+        return found
+
+    accepted = []
+    for each in (mutant() for _ in range(20)):
+        try:
+            experiment.read(each)
+            accepted.append(each)
+        except ValueError as error:
+            print(f"rejected: {error}")
+    monkeypatch.setattr(actions, "TARGET_TRIES", 1)
+    monkeypatch.setattr(runner, "VERIFY_S", 0.5)
+    monkeypatch.setattr(evidence, "LATE_S", 1.0)
+    for each in accepted:
+        each["spec"]["checks"][0]["timeout"] = "2s"
+    for each, result in zip(accepted, perform(shop, *accepted), strict=True):
+        assert result["verdict"] != "Passed", each["spec"]
+    monkeypatch.undo()
+    assert [result["reasons"] for result in perform(shop, valid)] == [[]]
+
+
+def process_state(pid: int) -> str:
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+
+@pytest.mark.parametrize(
+    "number",
+    [signal.SIGKILL, *(pytest.param(n, marks=pytest.mark.more) for n in (signal.SIGINT, 0))],
+    ids=["killed", "interrupted", "stopped"],
+)
+def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
+    shop: Cluster, tmp_path: Path, number: int
+) -> None:
+    before = shop.components()
+    standby = next(n for n in ("scheduler-0", "scheduler-1") if n != shop.leader("scheduler"))
+    managers = {"kind": "controller-manager", "leader": False}
+    lasting = [
+        {"action": "Kill", "target": managers}, {"action": "Partition", "target": pods("web")},
+        {"action": "Pause", "target": {"name": standby}, "after": "1s"},
+    ]  # fmt: skip
+    content = document(*({**f, "for": "1h"} for f in lasting), duration="1h", load={"clients": 1})
+    environment = {**os.environ, "RAYKUBE_HOME": shop.home, "RAYKUBE_NAME": shop.name}
+    command = [*RAYKUBE, "chaos", "run", written(tmp_path, content)]
+    with subprocess.Popen(command, env=environment) as running:
+        try:
+            eventually(lambda: process_state(before[standby]["pid"]) == "T", "it is paused")
+            assert "chaos" in shop.out("get", "namespaces")
+            running.send_signal(number)
+            if number == signal.SIGKILL:
+                running.wait(seconds())
+            if number != signal.SIGINT:
+                assert "mine: Undecided" in shop.raykube("chaos", "stop").stdout
+            assert running.wait(seconds(120)) != 0
+        finally:
+            running.kill()
+    assert "chaos" not in shop.out("get", "namespaces")
+    last = json.loads(shop.raykube("chaos", "report", "-o", "json").stdout)[-1]
+    assert (last["verdict"], last["warnings"]) == ("Undecided", [])
+    [baseline] = perform(shop, document(checks=[check("web")]))  # It needs every component ready.
+    assert (baseline["verdict"], baseline["baseline"]) == ("Passed", True), baseline["reasons"]
