@@ -14,6 +14,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.chaos import applied, execution, experiment, runs
 from cluster.chaos.execution import Request
+from cluster.chaos.mesh.controller import MeshController
 from cluster.chaos.runner import Tell, admin_client
 from cluster.chaos.verdict import Row
 from cluster.client import ClientError
@@ -32,24 +33,36 @@ SERVING = "serving"
 
 
 class Controller:
-    """Runs applied Experiments one at a time, the oldest first."""
+    """Runs applied Experiments one at a time, the oldest first, and Chaos Mesh's objects."""
 
     def __init__(
         self, folder: str, say: Tell, *, allow_commands: bool, is_my_turn: Callable[[], bool]
     ) -> None:
         self._folder, self._say = folder, say
         self._allow_commands, self._is_my_turn = allow_commands, is_my_turn
-        self.problem = "starting"
-        """Why experiments cannot be listed, or an empty string."""
-        self._is_defined = False
+        self._problem, self._is_defined = "starting", False
+        self._mesh = MeshController(folder, say)
+
+    @property
+    def problem(self) -> str:
+        """Why objects cannot be listed, or an empty string."""
+        return self._problem or self._mesh.problem
 
     async def run(self) -> None:
         """Run until cancelled."""
+        tasks = Tasks()
+        tasks.keep("chaos mesh", self._mesh.run)
+        try:
+            await self._run_experiments()
+        finally:
+            await tasks.stop()
+
+    async def _run_experiments(self) -> None:
         while True:
             try:
                 await self._step()
             except (ApiError, ClientError) as error:
-                self.problem, self._is_defined = f"failed to list Experiments: {error}", False
+                self._problem, self._is_defined = f"failed to list Experiments: {error}", False
             await asyncio.sleep(POLL_S)
 
     async def _step(self) -> None:
@@ -58,7 +71,7 @@ class Controller:
             if not self._is_defined:
                 await applied.define(client, experiment.definition())
             waiting = await applied.next_waiting(client)
-            self.problem, self._is_defined = "", True
+            self._problem, self._is_defined = "", True
             if not self._is_my_turn():
                 return
             await execution.recover(self._folder)

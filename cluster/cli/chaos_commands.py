@@ -15,7 +15,6 @@ import time
 from collections.abc import Awaitable, Iterator
 from dataclasses import replace
 from functools import partial
-from importlib import resources
 from pathlib import Path
 from typing import TypeVar
 
@@ -26,6 +25,7 @@ from actors.errors import ActorError
 from cluster.chaos import comparison, controller, evidence, execution, runs, summaries, verdict
 from cluster.chaos import experiment as experiments
 from cluster.chaos import report as reports
+from cluster.chaos.mesh import controller as mesh_controller
 from cluster.chaos.runner import Runner
 from cluster.chaos.runs import REPORT, RESULT
 from cluster.chaos.verdict import PASSED, Row
@@ -34,8 +34,10 @@ from cluster.cli import experiment_files as files
 from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
+from cluster.client import ClientError
 from cluster.compose import ClusterSpec
 from cluster.machinery import config_files
+from cluster.machinery.status import ApiError
 
 T = TypeVar("T")
 POLL_S = 0.2
@@ -160,7 +162,7 @@ def simulate(experiment: str, seeds: str) -> None:
         click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)
     summary = None
     environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
-    with resources.as_file(file) as path:
+    with files.as_experiment(file) as path:
         command = [sys.executable, "-m", "cluster.simulation", "experiment", str(path)]
         with subprocess.Popen(
             [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
@@ -304,12 +306,22 @@ def disable(name: str) -> None:
     """Stop the experiment controller. Experiment objects and their results stay."""
     cluster = _running(name)
     if not controller.state(cluster.folder):
+        _clean_up_after_controller(cluster)  # `chaos serve` may have been killed.
         raise CommandError(f"the experiment controller is not enabled on {name}")
     try:
         control.call(cluster.folder, {"verb": "remove", "name": controller.NAME}, timeout_s=120)
     except ActorError as error:
         raise CommandError(f"failed to stop the experiment controller: {error}") from error
-    asyncio.run(execution.recover(cluster.folder))
+    _clean_up_after_controller(cluster)
+
+
+def _clean_up_after_controller(cluster: ClusterSpec) -> None:
+    try:
+        asyncio.run(execution.recover(cluster.folder))
+        asyncio.run(mesh_controller.release(cluster.folder))
+    except (ApiError, ClientError) as error:
+        hint = "run `raykube chaos disable` again when the API server responds"
+        raise CommandError(f"failed to release Chaos Mesh's objects: {error}", hint=hint) from error
 
 
 # ---- the catalogue

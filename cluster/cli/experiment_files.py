@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 import os
+import tempfile
+import time
+from collections.abc import Iterator
 from importlib import resources
 from importlib.resources.abc import Traversable
 from pathlib import Path
 
+import click
+
 from cluster.chaos import experiment as experiments
+from cluster.chaos.mesh import files as mesh_files
+from cluster.chaos.mesh import values
+from cluster.chaos.mesh.translation import Translation
 from cluster.cli.errors import USAGE, CommandError
 from cluster.machinery import config_files
 from cluster.machinery.meta import Object
@@ -34,6 +44,12 @@ def read(
     file: Traversable, duration: str | None = None, writes: float | None = None
 ) -> experiments.Experiment:
     """`duration` and `writes` a second replace its own. Raises CommandError."""
+    if translated := _translate(file, duration):
+        if writes is not None:
+            raise CommandError("--writes needs a load, which Chaos Mesh's files lack", code=USAGE)
+        for warning in translated.warnings:
+            click.echo(f"warning: {warning}", err=True)
+        return translated.experiment
     directory = os.path.dirname(os.path.abspath(str(file)))
 
     def use(document: Object) -> experiments.Experiment:
@@ -46,6 +62,30 @@ def read(
     except (OSError, ValueError) as error:
         hint = "`raykube chaos show store-leader-killed` prints one to start from"
         raise CommandError(str(error), hint=hint, code=USAGE) from None
+
+
+@contextlib.contextmanager
+def as_experiment(file: Traversable) -> Iterator[Path]:
+    """Provide the path of a file with the Experiment, translated if necessary."""
+    if translated := _translate(file, None):
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, file.name)
+            path.write_text(json.dumps(translated.document), encoding="utf-8")
+            yield path
+    else:
+        with resources.as_file(file) as path:
+            yield path
+
+
+def _translate(file: Traversable, duration: str | None) -> Translation | None:
+    """Return None unless the file has objects of Chaos Mesh. Raises CommandError."""
+    try:
+        if not (parts := mesh_files.documents(file.read_bytes(), str(file))):
+            return None
+        duration_s = values.period(duration, "--duration")
+        return mesh_files.translate(parts, str(file), time.time(), duration_s)
+    except (OSError, ValueError) as error:
+        raise CommandError(str(error), code=USAGE) from None
 
 
 def _override(spec: Object, duration: str | None, writes: float | None) -> None:

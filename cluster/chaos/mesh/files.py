@@ -1,0 +1,38 @@
+"""Reads a file with Chaos Mesh's objects. Pure. Errors are ValueErrors with the file and line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from cluster.chaos.mesh import translation
+from cluster.chaos.mesh.translation import ObjectError, Translation
+from cluster.machinery import config_files
+
+
+def documents(data: bytes, path: str) -> list[bytes]:
+    """Split a file into its YAML documents. Return none if no document belongs to Chaos Mesh.
+
+    Leading empty lines preserve each document's line numbers.
+    """
+    if not any(map(translation.is_mesh, config_files.parse_all(data, path))):
+        return []
+    found, lines = [], 0
+    for part in re.split(r"(?m)^(?=---(?:\s|$))", config_files.text(data, path)):
+        document = ("\n" * lines + part).encode()
+        if not re.search(r"(?m)^%YAML ", part) and config_files.parse_all(document, path):
+            found.append(document)
+        lines += part.count("\n")
+    return found
+
+
+def translate(
+    parts: Sequence[bytes], path: str, now_s: float, duration_s: float | None
+) -> Translation:
+    objects = [config_files.parse(part, path) for part in parts]
+    try:
+        return translation.translate(objects, now_s, duration_s)
+    except ValueError as error:
+        number = error.number if isinstance(error, ObjectError) else 0
+        with config_files.locating(parts[number], path):
+            raise

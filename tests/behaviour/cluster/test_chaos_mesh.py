@@ -1,0 +1,119 @@
+"""Chaos Mesh's objects work with kubectl: conditions, pause, deletion, and tenants' limits."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from cluster_commands import Cluster
+from patience import eventually, seconds, timeout
+
+PAUSE = "experiment.chaos-mesh.org/pause"
+
+
+@pytest.fixture(scope="module")
+def controller(cluster: Cluster) -> Iterator[None]:
+    cluster.raykube("chaos", "enable")
+    yield
+    cluster.raykube("chaos", "disable", check=False)
+    definitions = [
+        name for name in cluster.out("get", "crd", "-o", "name").split() if "chaos" in name
+    ]
+    cluster.kubectl("delete", *definitions, "--wait=false")
+
+
+class Shop:
+    """A namespace with the pods `a` and `b`."""
+
+    def __init__(self, cluster: Cluster, namespace: str) -> None:
+        self._cluster, self.namespace = cluster, namespace
+        grace = json.dumps({"spec": {"terminationGracePeriodSeconds": 0}})
+        eventually(lambda: self.kubectl("get", "serviceaccount", "default", "--ignore-not-found"))
+        for name in "ab":
+            self.kubectl("run", name, "--image=host", f"--overrides={grace}", "--command", "--",
+                         "sleep", "100000")  # fmt: skip
+        self.wait("condition=Ready", "pod/a", "pod/b")
+
+    def kubectl(self, *words: str, stdin: str = "") -> str:
+        return self._cluster.out("-n", self.namespace, *words, stdin=stdin, timeout_s=seconds(90))
+
+    def wait(self, what: str, *objects: str) -> None:
+        self.kubectl("wait", f"--for={what}", timeout(), *objects)
+
+    def status(self, name: str) -> dict[str, Any]:
+        return json.loads(self.kubectl("get", name, "-o", "json")).get("status", {})
+
+    def apply(self, kind: str, name: str, spec: dict[str, Any], *options: str) -> None:
+        metadata = {"name": name, "annotations": {"chaos.raykube.dev/scope": "Cluster"}}
+        obj = {"apiVersion": "chaos-mesh.org/v1alpha1", "kind": kind, "metadata": metadata}
+        self.kubectl("apply", *options, "-f", "-", stdin=json.dumps(obj | {"spec": spec}))
+
+
+def failure(pod: str, **selector: Any) -> dict[str, Any]:
+    selector["labelSelectors"] = {"run": pod}
+    return {"action": "pod-failure", "mode": "all", "selector": selector}
+
+
+@pytest.fixture
+def shop(cluster: Cluster, controller: None, namespace: str) -> Shop:
+    return Shop(cluster, namespace)
+
+
+def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> None:
+    shop.kubectl("create", "role", "chaos", "--verb=*", "--resource=podchaos.chaos-mesh.org")
+    shop.kubectl("create", "rolebinding", "chaos", "--role=chaos", "--user=tenant")
+    eventually(lambda: shop.kubectl("auth", "can-i", "--list", "--as=tenant").count("podchaos"))
+    both = [shop.namespace, "default"]
+    shop.apply("PodChaos", "foreign", failure("a", namespaces=both), "--as=tenant")
+    shop.apply("PodChaos", "typo", failure("c"))
+    shop.apply("PodChaos", "a", failure("a"), "--as=tenant")
+    shop.apply("PodChaos", "b", failure("b", namespaces=both))
+
+    shop.wait("condition=AllInjected", "podchaos/a", "podchaos/b")
+    shop.wait("condition=Ready=false", "pod/a", "pod/b")
+    [record] = shop.status("podchaos/a")["experiment"]["containerRecords"]
+    assert (record["id"], record["phase"]) == (f"{shop.namespace}/a", "Injected")
+    for name, verdict, reason in [
+        ("foreign", "Invalid", "the namespace default"), ("typo", "Waiting", "matches nothing"),
+    ]:  # fmt: skip
+        status = shop.status(f"podchaos/{name}")
+        assert status["verdict"] == verdict
+        assert reason in status["reasons"][0]
+        assert {condition["status"] for condition in status["conditions"]} == {"False"}
+
+    shop.kubectl("annotate", "podchaos/a", f"{PAUSE}=true")
+    shop.kubectl("delete", "podchaos/b", timeout())
+    shop.wait("condition=AllRecovered", "podchaos/a")
+    shop.wait("condition=Ready", "pod/a", "pod/b")
+    shop.wait("jsonpath={.status.verdict}=Passed", "podchaos/a")
+    assert shop.status("podchaos/a")["experiment"]["desiredPhase"] == "Stop"
+    assert not shop.kubectl("get", "podchaos/a", "-o", "jsonpath={.metadata.finalizers}")
+    shop.kubectl("delete", "podchaos", "--all", timeout())
+
+
+@pytest.mark.more
+def test_schedules_and_workflows_run_and_disabling_releases_everything(
+    cluster: Cluster, shop: Shop
+) -> None:
+    template = {"name": "fail", "templateType": "PodChaos", "deadline": "2s"}
+    spec = {"entry": "fail", "templates": [template | {"podChaos": failure("a")}]}
+    shop.apply("Workflow", "once", spec)
+    spec = {"schedule": "@every 2s", "type": "PodChaos", "historyLimit": 1}
+    shop.apply("Schedule", "often", spec | {"podChaos": failure("b") | {"duration": "1s"}})
+    shop.wait("condition=Accomplished", "workflow/once")
+    shop.wait("jsonpath={.status.verdict}=Passed", "workflow/once", "schedule/often")
+    first = shop.kubectl("get", "podchaos", "-l", "managed-by=often", "-o", "name").split()[0]
+    shop.wait("delete", first)
+    shop.kubectl("delete", "schedule/often", "--cascade=foreground", timeout())
+
+    shop.apply("PodChaos", "a", failure("a"))
+    shop.wait("condition=AllInjected", "podchaos/a")
+    cluster.raykube("chaos", "disable")
+    shop.wait("condition=AllRecovered", "podchaos/a")
+    shop.wait("condition=Ready", "pod/a")
+    cluster.raykube("chaos", "enable")
+    shop.wait("condition=AllInjected", "podchaos/a")
+    cluster.raykube("chaos", "disable")
+    shop.kubectl("delete", "podchaos/a", timeout())
