@@ -46,7 +46,7 @@ class LastingFault:
     ) -> None:
         self._pool, self._pod, self._injection, self._planner = pool, pod, injection, planner
         self._key = uuid.uuid4().hex
-        self._until_s = time.monotonic() + injection.for_s + _MARGIN_S
+        self._begun_s: float | None = None
         self._paths: dict[str, str] = {}
         """The helper's record by container ID; "" if the container has no helper."""
         self._following: list[asyncio.Task[None]] = []
@@ -62,6 +62,7 @@ class LastingFault:
         except BaseException:
             await self.undo()
             raise
+        self._begun_s = time.monotonic()
         if follows_restarts:
             self._following.append(tasks.run("pod fault", self._follow(), str(self._pod)))
 
@@ -89,7 +90,8 @@ class LastingFault:
         path = helper_pool.record_path(self._pod.node.data_dir, container.pod_uid, name)
         self._paths[container.container_id] = path
         process = {"helper": plan.helper, "pid": target.pid, "start_ticks": target.start_ticks}
-        settings = plan.settings | {"until_s": self._until_s}
+        passed_s = 0.0 if self._begun_s is None else time.monotonic() - self._begun_s
+        settings = plan.settings | {"for_s": self._injection.for_s - passed_s + _MARGIN_S}
         rule = Rule(self._key, settings, self._injection.observed, self._warner(container))
         try:
             await self._pool.add(path, plan.record | process, rule)

@@ -6,11 +6,12 @@ import asyncio
 import os
 import shutil
 import signal
+import time
 
 import pytest
 from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
 from kubelet_rig import Rig
-from patience import comes_true
+from patience import comes_true, eventually
 
 pytestmark = needs_root
 TICKING = ("sh", "-c", "while :; do echo tick; sleep 0.02; done")
@@ -94,6 +95,17 @@ def test_a_pause_ends_when_its_helper_or_the_kubelet_is_gone(rig: Rig) -> None:
         await rig.kubelet._pod_faults._tasks.stop()  # As in a crash, only the socket is closed.
         await pod.nothing_is_left()
         await ticks(pod)
+
+    with_pod(rig, test)
+
+
+def test_a_pause_ends_on_time_while_the_kubelet_hangs(rig: Rig) -> None:
+    async def test(pod: FaultyPod) -> None:
+        await pod.create(*TICKING)
+        await pod.inject("pod-pause", 0.5)
+        time.sleep(0.4)  # From here on, the kubelet's event loop is blocked.
+        lines = len(pod.log())
+        eventually(lambda: len(pod.log()) > lines, "the container runs")
 
     with_pod(rig, test)
 

@@ -128,6 +128,7 @@ class _Server:
     def __init__(self, kubelet: socket.socket, effect: Effect) -> None:
         self._kubelet, self._effect = kubelet, effect
         self._rules: Rules = {}
+        self._ends_s: dict[str, float] = {}
 
     def run(self) -> None:
         signal.signal(signal.SIGTERM, lambda *_: self._kubelet.shutdown(socket.SHUT_RD))
@@ -159,11 +160,13 @@ class _Server:
 
     def _respond(self, rules: Rules) -> None:
         self._effect.tick()
-        self._rules, error = rules, ""
+        self._rules, error = self._unexpired(rules), ""
         try:
-            self._effect.apply(rules)
+            self._effect.apply(self._rules)
         except OSError as failure:
             error = str(failure)
+        now_s, known = time.monotonic(), self._ends_s
+        self._ends_s = {key: known.get(key, now_s + rule["for_s"]) for key, rule in rules.items()}
         response = {"error": error, "warning": self._effect.warning}
         self._kubelet.send(json.dumps(response | {"observed": self._effect.observed}).encode())
         self._effect.observed.clear()
@@ -171,11 +174,13 @@ class _Server:
 
     def _expire(self) -> None:
         """End rules on time even if the kubelet hangs."""
-        now_s = time.monotonic()
-        active = {key: rule for key, rule in self._rules.items() if rule["until_s"] > now_s}
-        if active != self._rules:
+        if (active := self._unexpired(self._rules)) != self._rules:
             self._rules = active
             self._effect.apply(active)
+
+    def _unexpired(self, rules: Rules) -> Rules:
+        now_s = time.monotonic()
+        return {key: rule for key, rule in rules.items() if self._ends_s.get(key, now_s) >= now_s}
 
     def _report(self) -> None:
         if observed := self._effect.observed:
