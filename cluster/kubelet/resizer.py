@@ -11,7 +11,7 @@ from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.resizing import AllocatedResources
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Container, Resizable, Resources, Runtime
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery.meta import Object
 
 Refusal = Callable[[Object], tuple[str, str] | None]

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from cluster.kubelet import user_ranges
 from cluster.kubelet.environment import ConfigError
 from cluster.kubelet.runtimes.base import Mount
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from cluster.kubelet.runtimes import records
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 LENGTH = 65_536
 _PODS_MAX = 250

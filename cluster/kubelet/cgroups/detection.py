@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 from cluster.kubelet.cgroups import delegation
 from cluster.kubelet.cgroups.tree import CONTROLLERS, Tree
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 log = logging.getLogger(__name__)
 

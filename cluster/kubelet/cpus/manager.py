@@ -15,7 +15,7 @@ from cluster.kubelet.cpus.allocation import Topology
 from cluster.kubelet.cpus.settings import STRICT, WHOLE_CORES, CpuSettings
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Resources
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import qos, quantity
 from cluster.machinery.meta import Object
 

@@ -130,7 +130,7 @@ class HelperPool:
                 await self._repair(path)
                 with contextlib.suppress(FileExistsError):
                     os.mkdir(os.path.dirname(path), 0o700)
-                bundle.write(*os.path.split(path), record)
+                bundle.write_json(path, record)
                 helper = self._helpers[path] = _Helper(path)
                 self._tasks.run("fault helper", self._supervise(helper), path)
             helper.rules[rule.key] = rule

@@ -74,7 +74,7 @@ def write(
     os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
     user = {"uid": program.uid, "gid": program.gid, "groups": program.groups}
     for name, content in (("config.json", config), ("user.json", user), ("spec.json", record)):
-        bundle.write(folder, name, content)
+        bundle.write_json(os.path.join(folder, name), content)
 
 
 def _program(spec: ContainerSpec, from_image: Json) -> Program:

@@ -1,14 +1,17 @@
-"""Finds the programs that can run a node's OCI bundles."""
+"""Finds the programs that can run a node's OCI bundles, and chooses the default."""
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.kubelet.volumes import mounting
+
+log = logging.getLogger(__name__)
 
 AUTO = "auto"
 PREFERRED = ("runc", "crun")
@@ -60,3 +63,28 @@ def installed(configured: Mapping[str, Sequence[str]]) -> dict[str, Executor]:
         if command and (program := mounting.find(command[0])):
             found[name] = Executor(name, (os.path.abspath(program), *command[1:]))
     return found
+
+
+async def choose(
+    requested: str,
+    available: Mapping[str, Executor],
+    probe: Callable[[Executor], Awaitable[str]] | None,
+) -> Executor:
+    """Return the default executor. Raises ValueError if one that was named does not work.
+
+    `probe` runs a test container and returns the problem, or "". It is None without root.
+    """
+    if requested == BUILTIN.name:
+        return BUILTIN
+    for name in PREFERRED if requested == AUTO else [requested]:
+        if name not in available:
+            problem = "it is not installed"
+        elif probe is None:
+            problem = "the node runs neither as root nor in a rootless cluster's namespaces"
+        elif not (problem := await probe(available[name])):
+            return available[name]
+        if requested != AUTO:
+            hint = "install it, or use `--oci-runtime builtin`"
+            raise ValueError(f"the OCI runtime {name} cannot be used: {problem}; {hint}")
+        log.info("the OCI runtime %s is not used: %s", name, problem)
+    return BUILTIN

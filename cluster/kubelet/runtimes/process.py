@@ -17,6 +17,7 @@ import uuid
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from actors.tasks import Tasks
@@ -156,7 +157,8 @@ class ProcessRuntime:
             self.isolation = "root"
         else:
             self._own_users = await self._works("user")
-        self._default = await self._choose_executor()
+        probe = partial(self._probe, "root") if self.isolation == "root" else None
+        self._default = await executors.choose(self._requested, self._installed, probe)
         self.executor = await asyncio.to_thread(self._default.describe)
         if self._images is not None:
             self._images.can_run = self._is_apart
@@ -178,24 +180,6 @@ class ProcessRuntime:
             legacy.migrate(folder)
         except OSError as error:
             log.warning("exec will not work in container %s until it restarts: %s", folder, error)
-
-    async def _choose_executor(self) -> Executor:
-        """Raises ValueError if an executor was requested by name and does not work."""
-        if self._requested == BUILTIN.name:
-            return BUILTIN
-        is_auto = self._requested == executors.AUTO
-        for name in executors.PREFERRED if is_auto else [self._requested]:
-            if name not in self._installed:
-                problem = "it is not installed"
-            elif self.isolation != "root":
-                problem = "the node runs neither as root nor in a rootless cluster's namespaces"
-            elif not (problem := await self._probe("root", self._installed[name])):
-                return self._installed[name]
-            if not is_auto:
-                hint = "install it, or use `--oci-runtime builtin`"
-                raise ValueError(f"the OCI runtime {name} cannot be used: {problem}; {hint}")
-            log.info("the OCI runtime %s is not used: %s", name, problem)
-        return BUILTIN
 
     async def _works(self, kind: str) -> bool:
         problem = await self._probe(kind, BUILTIN)

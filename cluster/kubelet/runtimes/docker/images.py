@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from cluster.kubelet.runtimes.docker import messages
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 

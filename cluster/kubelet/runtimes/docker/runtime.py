@@ -34,6 +34,7 @@ from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
 from cluster.kubelet.runtimes.docker.images import DockerImages
 from cluster.kubelet.runtimes.docker.log_copy import LogCopy
 from cluster.kubelet.runtimes.docker.streaming import Taken
+from cluster.kubelet.runtimes.helpers.session import CANNOT_START
 from cluster.kubelet.runtimes.images import PullFailed
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
 from cluster.kubelet.runtimes.managed import ManagedRuntime, unless_sandboxed
@@ -47,7 +48,7 @@ SANDBOX_IMAGE = "registry.k8s.io/pause:3.10"
 _LOOK_S, _RETRY_S = 5.0, 1.0
 _STOP_MARGIN_S = 60.0
 _RECURSIVE_MINOR = 44
-_NOT_RUN_CODE, _TIMED_OUT_CODE = 126, -1
+_TIMED_OUT_CODE = -1
 
 
 class DockerRuntime(ManagedRuntime):
@@ -319,7 +320,7 @@ class DockerRuntime(ManagedRuntime):
                 container_id, command, StreamOptions(stdout=True, stderr=True)
             )
         except RuntimeFailure as error:
-            return ExecResult(_NOT_RUN_CODE, error.message.encode()[:output_bytes_max])
+            return ExecResult(CANNOT_START, error.message.encode()[:output_bytes_max])
 
         async def read(source: Any) -> None:
             while data := await source.read():

@@ -65,12 +65,12 @@ def read(folder: str, name: str) -> Json:
         return found
 
 
-def write(folder: str, name: str, content: Json) -> None:
-    """Replace a file in one step. Several processes may write the same file at once."""
-    temporary = os.path.join(folder, f"{name}.{os.getpid()}")
+def write_json(path: str, value: Any) -> None:
+    """Replace a small file in one step. Several processes may write the same file at once."""
+    temporary = f"{path}.{os.getpid()}"
     with open(temporary, "w", encoding="utf-8") as file:
-        file.write(json.dumps(content))
-    os.replace(temporary, os.path.join(folder, name))
+        file.write(json.dumps(value))  # Unlike `dump`, this uses the encoder in C.
+    os.replace(temporary, path)
 
 
 def init_pid(folder: str) -> int:

@@ -11,8 +11,6 @@ import signal
 
 from cluster.kubelet.runtimes.helpers import legacy, linux, session
 
-_CANNOT_START = 126
-
 
 def main(folder: str, command: list[str]) -> None:
     """Exit with the command's code. Its output goes to standard output; SIGTERM kills it."""
@@ -24,5 +22,5 @@ def main(folder: str, command: list[str]) -> None:
         running = session.Command(folder, command, [None, 1, 1], tty=False)
     except OSError as error:
         os.write(1, f"cannot run {command[0]!r}: {error}\n".encode(errors="replace"))
-        os._exit(_CANNOT_START)
+        os._exit(session.CANNOT_START)
     os._exit(running.wait(cancelled))

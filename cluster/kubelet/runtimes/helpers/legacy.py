@@ -34,8 +34,8 @@ def migrate(folder: str) -> None:
         annotations[bundle.SECCOMP_PROGRAM] = program.hex()
     config = {"process": _process(folder, old, user), "linux": namespaces}
     init = {"pid": children[0], "start_ticks": linux.start_ticks(children[0])}
-    bundle.write(folder, "config.json", config | {"annotations": annotations})
-    bundle.write(folder, "init.json", init)
+    bundle.write_json(os.path.join(folder, "config.json"), config | {"annotations": annotations})
+    bundle.write_json(os.path.join(folder, "init.json"), init)
 
 
 def _user(folder: str, old: Json) -> Json:

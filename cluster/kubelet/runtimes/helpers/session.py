@@ -21,7 +21,8 @@ from collections.abc import Sequence
 from cluster.kubelet.runtimes.helpers import builtin, bundle, external, legacy, linux, streams
 
 STARTED = b"\0"
-_CANNOT_START = 126
+CANNOT_START = 126
+"""The exit code of a command that could not be executed, as in a shell."""
 _PIPE_BYTES = 256 * 1024
 _HANG_UP_S = 0.3
 _ROUNDS = 20
@@ -61,7 +62,7 @@ def main() -> None:
     Standard input is a stream socket with a length-prefixed request. The response is JSON.
     """
     linux.close_files_except()
-    kubelet, code = socket.socket(fileno=os.dup(0)), _CANNOT_START
+    kubelet, code = socket.socket(fileno=os.dup(0)), CANNOT_START
     if size := int.from_bytes(kubelet.recv(4, socket.MSG_WAITALL), "big"):
         old = json.loads(kubelet.recv(size, socket.MSG_WAITALL))
         names = [name for name in streams.NAMES if old["wanted"][name]]

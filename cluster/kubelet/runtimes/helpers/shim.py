@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import fcntl
-import json
 import os
 import select
 import signal
@@ -32,6 +31,7 @@ from cluster.kubelet.runtimes.helpers import (
     terminal,
 )
 from cluster.kubelet.runtimes.helpers.bundle import Bundle, Started
+from cluster.kubelet.runtimes.helpers.bundle import write_json as write_json
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
 KILL_NOW = signal.SIGRTMIN + 1
@@ -41,13 +41,6 @@ _READ_SIZE_BYTES = 65536
 _STEP_MS = 500.0
 _FLUSH_TIMEOUT_S = 30.0
 _KILL_ROUNDS = 200
-
-
-def write_json(path: str, value: Any) -> None:
-    """Replace a small file in one step, so that no reader sees half of it."""
-    with open(path + ".new", "w", encoding="utf-8") as file:
-        file.write(json.dumps(value))  # in C, which `dump` is not
-    os.replace(path + ".new", path)
 
 
 def run(folder: str, kubelet: socket.socket) -> None:
