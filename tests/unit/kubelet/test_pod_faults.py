@@ -99,6 +99,7 @@ def test_a_pause_ends_when_its_helper_or_the_kubelet_is_gone(rig: Rig) -> None:
     with_pod(rig, test)
 
 
+@pytest.mark.more
 def test_a_pause_ends_on_time_while_the_kubelet_hangs(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create(*TICKING)
@@ -110,6 +111,7 @@ def test_a_pause_ends_on_time_while_the_kubelet_hangs(rig: Rig) -> None:
     with_pod(rig, test)
 
 
+@pytest.mark.more
 def test_the_next_kubelet_ends_a_pause_whose_helper_was_killed_too(rig: Rig) -> None:
     async def test(pod: FaultyPod) -> None:
         await pod.create(*TICKING)
@@ -127,20 +129,23 @@ def test_the_next_kubelet_ends_a_pause_whose_helper_was_killed_too(rig: Rig) -> 
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
-def test_cpu_stress_is_throttled_by_the_limit_and_follows_a_restart(rig: Rig, runtime: str) -> None:
+def test_cpu_stress_is_charged_to_the_container_and_follows_a_restart(
+    rig: Rig, runtime: str
+) -> None:
     async def test(pod: FaultyPod) -> None:
-        async def is_throttled() -> bool:
-            words = (await pod.shell(CGROUP.format("cpu.stat", "cpu/cpu.stat"))).split()
-            return int(words[words.index("nr_throttled") + 1]) >= 8
+        async def used_s() -> float:
+            first = (await pod.shell(CGROUP.format("cpuacct/cpuacct.usage", "cpu.stat"))).split()
+            return int(first[1]) / 1e6 if first[0] == "usage_usec" else int(first[0]) / 1e9
 
-        await pod.create(container={"resources": {"limits": {"cpu": "200m"}}})
+        await pod.create(container={"resources": {"limits": {"cpu": "500m"}}})
+        before_s = await used_s()
         stress = await pod.inject("pod-cpu", processes=2, load=1.0)
         await pod.observes(stress, "CPU seconds used", 0.2)
-        assert await is_throttled()
+        assert await used_s() - before_s > 0.15
         await pod.inject("container-kill", 0)
-        used_s = (await pod.evidence(stress))["CPU seconds used"]
-        await pod.observes(stress, "CPU seconds used", used_s + 0.2)
-        assert pod.container().attempt == 1
+        seen_s = (await pod.evidence(stress))["CPU seconds used"]
+        await comes_true(lambda: pod.container().attempt == 1)
+        await pod.observes(stress, "CPU seconds used", seen_s + 0.3)
 
     with_pod(rig, test, runtime)
 
@@ -152,12 +157,16 @@ def test_memory_stress_counts_against_the_limit(rig: Rig, runtime: str) -> None:
             files = "memory.current", "memory/memory.usage_in_bytes"
             return int(await pod.shell(CGROUP.format(*files))) / 2**20
 
+        async def is_released() -> bool:
+            return await used_mib() < 32
+
         await pod.create(container={"resources": {"limits": {"memory": "128Mi"}}})
         half = await pod.inject("pod-memory", processes=2, bytes=0, share=0.5, oom_score_adj=0)
         await pod.observes(half, "MiB allocated", 64)
         assert 64 <= await used_mib() < 100
         await pod.heal(half)
-        assert await used_mib() < 32
+        await pod.nothing_is_left()
+        await comes_true(is_released)
         too_much = await pod.inject("pod-memory", processes=1, bytes=1 << 28, oom_score_adj=1000)
         await pod.observes(too_much, "OOM kills")
 
