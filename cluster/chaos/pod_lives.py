@@ -1,4 +1,4 @@
-"""How long the pods of an experiment take to be ready, and whether their containers live on."""
+"""Measures the startup time of the load's pods, and notices restarts of their containers."""
 
 from __future__ import annotations
 
@@ -11,25 +11,26 @@ from cluster.verify.history import Change, History
 
 @dataclass
 class PodLives:
-    """Their program never ends by itself."""
+    """The pods' program never exits, so a restart after a pod was ready is unexpected."""
 
     namespace: str = ""
     slowest_s: float = 0.0
     starts: int = 0
     restarted: list[str] = field(default_factory=list)
     _waiting: dict[str, float] = field(default_factory=dict)
-    """By uid: when the pod was created."""
+    """The creation times of the pods that were never ready, by UID."""
 
     def note(self, change: Change, history: History) -> None:
         if change.kind != "Pod" or not change.key.startswith(f"pods/{self.namespace}/"):
             return
         uid = change.obj["metadata"]["uid"]
+        was_ready = change.old is not None and uid not in self._waiting
         if change.old is None:
             self._waiting[uid] = change.now_s
             self.starts += 1
         elif change.new is None or uid in history.ready_s:
             self._waited(uid, change.now_s)
-        if change.new is not None and _restarts(change.new) > _restarts(change.old or {}):
+        if was_ready and change.new is not None and _restarts(change.new) > _restarts(change.old or {}):
             self.restarted.append(change.key.rpartition("/")[2])
 
     def _waited(self, uid: str, now_s: float) -> None:
@@ -37,7 +38,7 @@ class PodLives:
         self.slowest_s = max(self.slowest_s, now_s - since_s)
 
     def end(self, now_s: float) -> None:
-        """Who is not ready by now has waited until now."""
+        """Count the pods that are still not ready with their time so far."""
         for uid in [*self._waiting]:
             self._waited(uid, now_s)
 

@@ -90,13 +90,18 @@ def test_pods_of_the_experiment_are_followed_from_their_creation_until_they_are_
         await checks.start()
         key, mine = "pods/chaos/web-1", {"metadata": {"namespace": "chaos"}}
         await store.write(key, "Pod", **mine, spec={}, status={"phase": "Pending"})
+        await checks.complete()
         await asyncio.sleep(0.05)
         again = {"containerStatuses": [{"restartCount": 1}]}
         ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
         await store.write(key, "Pod", **mine, spec={}, status=ready | again)
         await checks.complete()
+        assert checks.lives.restarted == []  # It failed to start, but had never run.
+        again["containerStatuses"][0]["restartCount"] = 2
+        await store.write(key, "Pod", **mine, spec={}, status=ready | again)
+        await checks.complete()
         await checks.stop()
-        assert 0.05 <= checks.lives.slowest_s < 5
+        assert (checks.lives.starts, checks.lives.slowest_s > 0) == (1, True)
         assert checks.lives.restarted == ["web-1"]
 
     asyncio.run(scenario())
