@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import re
 import signal
 from collections.abc import Generator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
 from patience import Limit
+
+# Subprocesses that tests start import `campaigns`.
+os.environ["PYTHONPATH"] = os.pathsep.join(
+    filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")])
+)
 
 # How long an example takes says how busy the machine is.
 settings.register_profile("usual", deadline=None, suppress_health_check=[HealthCheck.too_slow])

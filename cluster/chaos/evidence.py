@@ -57,10 +57,10 @@ class Occurrence:
                     self._seen[number, target, effect] = amount
         return True
 
-    async def follow(self) -> None:
+    async def follow(self, remaining_s: float) -> None:
         """Observe until the fault has ended and its effect was seen, or will not be seen."""
         now = asyncio.get_running_loop().time
-        end_s = now() + self.fault.for_s
+        end_s = now() + remaining_s
         while self.observers:
             late_s = now() - end_s
             responded = await self.observe()

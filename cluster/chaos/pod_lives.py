@@ -30,7 +30,11 @@ class PodLives:
             self.starts += 1
         elif change.new is None or uid in history.ready_s:
             self._waited(uid, change.now_s)
-        if was_ready and change.new is not None and _restarts(change.new) > _restarts(change.old or {}):
+        if (
+            was_ready
+            and change.new is not None
+            and _restarts(change.new) > _restarts(change.old or {})
+        ):
             self.restarted.append(change.key.rpartition("/")[2])
 
     def _waited(self, uid: str, now_s: float) -> None:

@@ -50,7 +50,7 @@ def admin_client(folder: str) -> Client:
 class Runner:
     """One run on the cluster in `folder`. `tell` receives a line for each fault and check change.
 
-    The run ends early, with a result, when its task is cancelled or `run.request_stop` is called.
+    The run ends early, with a result, when its task is cancelled or `request_stop` is called.
     """
 
     def __init__(self, folder: str, experiment: Experiment, run: Run, tell: Tell) -> None:
@@ -84,6 +84,9 @@ class Runner:
     def now(self) -> float:
         """Return the seconds since the start of the experiment's duration."""
         return time.monotonic() - self._seen.begun_s
+
+    def request_stop(self) -> None:
+        self._run.request_stop()
 
     async def run(self) -> Row:
         seen = self._seen
@@ -252,7 +255,7 @@ class Runner:
             end_s = (begun_s if fault.action == "Drain" else time.monotonic()) + fault.for_s
             self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))
             self._say(f"{fault.action} {targets.told(occurrence.targets, occurrence.problem)}")
-            await occurrence.follow()
+            await occurrence.follow(end_s - time.monotonic())
         except asyncio.CancelledError:
             occurrence.lasted_s = min(fault.for_s, self.now() - occurrence.at_s)
             occurrence.problem = occurrence.problem or ("" if occurrence.targets else "stopped")
@@ -269,15 +272,14 @@ class Runner:
         await asyncio.gather(*(occurrence.observe() for occurrence in cut_short))
 
     async def _follow_components(self) -> None:
-        known: dict[str, str | None] = {}
+        known: dict[str, str] = {}
         pids: dict[str, int] = {}
         while True:
             picture = self._components.picture()
             self._recovery.note(time.monotonic(), whole=targets.is_whole(picture))
             self._seen.restarted += targets.restarted(picture, pids)
             for kind in targets.LED:
-                name = targets.leader(picture, kind)
-                if name != known.get(kind):
+                if name := targets.new_leader(picture, kind, known.get(kind)):
                     known[kind] = name
                     row = {"kind": kind, "name": name, "atSeconds": round(self.now(), 2)}
                     self._seen.leaders.append(row)

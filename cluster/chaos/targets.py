@@ -16,12 +16,19 @@ Picture = Mapping[str, Mapping[str, Any]]
 LED = ("store", "scheduler", "controller-manager")
 
 
+def _leaders(picture: Picture, kind: str) -> list[str]:
+    """Return the components that report that they lead. A store member names the leader."""
+    of_kind = ((name, entry) for name, entry in picture.items() if entry["kind"] == kind)
+    return [name for name, entry in of_kind if entry.get("facts", {}).get("leader") in (True, name)]
+
+
 def leader(picture: Picture, kind: str) -> str | None:
-    """The component of this kind that leads, by its own word; the store names its leader."""
-    for name, entry in picture.items():
-        if entry["kind"] == kind and entry.get("facts", {}).get("leader") in (True, name):
-            return name
-    return None
+    return next(iter(_leaders(picture, kind)), None)
+
+
+def new_leader(picture: Picture, kind: str, known: str | None) -> str | None:
+    """Return the successor of the `known` leader, once that no longer reports that it leads."""
+    return None if known in _leaders(picture, kind) else leader(picture, kind)
 
 
 def is_whole(picture: Picture) -> bool:

@@ -79,7 +79,7 @@ class OfExperiment:
             await asyncio.sleep(moment_s)
             occurrences.append(occurrence := Occurrence(fault, str(len(occurrences)), moment_s))
             await actions.do(occurrence)
-            await occurrence.follow()
+            await occurrence.follow(fault.for_s)
 
         duration_s = self._experiment.duration_s
         async with asyncio.TaskGroup() as group:

@@ -24,9 +24,9 @@ from typing import Any
 
 from figures import tell
 
+from campaigns.smoke import NAMESPACE
 from cluster.chaos import targets
 from cluster.chaos.verdict import percentile
-from cluster.faults.smoke import NAMESPACE
 from cluster.testing import hosts
 
 LONGEST_S = 900.0
@@ -39,7 +39,7 @@ KILLED = (
     "a node",
     "every store member",
 )
-"""Names of `cluster.faults.nemeses`."""
+"""Names from `campaigns.smoke.FAULTS`."""
 APPLICATION = Path(__file__).parents[2] / "examples/guestbook/guestbook.yaml"
 WRITING = Path(__file__).with_name("writing.py")
 RAYKUBE = str(Path(sys.executable).with_name("raykube"))
@@ -152,12 +152,12 @@ def until(check: Callable[[], bool]) -> float:
 
 def kills(person: Person, _machines: hosts.Hosts, figures: Figures) -> None:
     """Each component once, while clients write."""
-    smoke = [sys.executable, "-m", "cluster.faults.smoke", person.folder, str(APPLICATION)]
+    smoke = [sys.executable, "-m", "campaigns.smoke", person.folder, str(APPLICATION)]
     note_kills(*person.start(*smoke, *KILLED).communicate(), figures)
 
 
 def note_kills(printed: str, errors: str, figures: Figures) -> None:
-    """What `cluster.faults.smoke` has said, also if it failed."""
+    """What `campaigns.smoke` has said, also if it failed."""
     lines = [*map(json.loads, printed.splitlines())]
     for line in lines:
         if "lost" in line:

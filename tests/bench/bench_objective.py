@@ -28,8 +28,8 @@ from http1 import Http1, run_all
 from pods import NAMESPACE, PODS, Requests, pod
 from watchers import compile_reader, watching
 
+from campaigns.servers.processes import ServerProcesses
 from cluster.client import ClientConfig
-from cluster.faults.servers.processes import ServerProcesses
 
 LINKS = 64
 OBJECTIVE_S = 1.0

@@ -29,8 +29,8 @@ from pods import NAMESPACE, PODS, Requests, pod
 from actors import collector
 from actors.seams import system_seams
 from actors.tasks import Tasks
+from campaigns.servers.processes import ServerProcesses
 from cluster.apiserver.server import ApiServer
-from cluster.faults.servers.processes import ServerProcesses
 from cluster.http.connection import HttpConnection, Limits
 from raftstore.testing import MemoryStore
 

@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 from figures import tell
 from orjson import dumps
 
-from cluster.faults.servers.processes import ServerProcesses
+from campaigns.servers.processes import ServerProcesses
 from cluster.machinery.codec import protobuf, yaml_codec
 
 JSON, YAML = "application/json", "application/yaml"

@@ -28,8 +28,8 @@ from pods import NAMESPACE, PODS, Requests, pod
 from watchers import Reader, compile_reader, watching
 
 from actors.seams import system_seams
+from campaigns.servers.processes import ServerProcesses
 from cluster.client import ClientConfig
-from cluster.faults.servers.processes import ServerProcesses
 from cluster.storage import encoding
 from raftstore.client import StoreClient
 from raftstore.types import Put

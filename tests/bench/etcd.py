@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from figures import Load, load_of
 from http2 import Http2, message
 
-from raftstore.faults.processes import free_addresses
+from campaigns.store.processes import free_addresses
 from raftstore.gateway import protocol_pb2 as pb
 
 NAMES = ("m0", "m1", "m2")

@@ -17,8 +17,8 @@ from etcd import CONNECTIONS, WATCH_CONNECTIONS, resident_bytes
 from figures import Load, load_of
 
 from actors.seams import system_seams
+from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore.client import StoreClient
-from raftstore.faults.processes import StoreProcesses, free_addresses
 from raftstore.types import Compare, Put
 
 KEYS = 10_000

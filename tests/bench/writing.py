@@ -12,8 +12,8 @@ import time
 
 from actors.seams import system_seams
 from actors.tasks import alongside
+from campaigns.workloads import Writer
 from cluster.client import ClientConfig
-from cluster.faults.workloads import Writer
 
 PERIOD_S, PATIENCE_S = 0.1, 120.0
 

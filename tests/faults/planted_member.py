@@ -6,7 +6,7 @@ import runpy
 import sys
 from typing import Any
 
-from actors.faults.disk import LossyFile
+from campaigns.store.lossy_disk import LossyFile
 from raftstore.raft.node import RaftNode
 
 
@@ -25,4 +25,4 @@ BUGS = {"no sync": _no_sync, "no read index": _no_read_index}
 
 if __name__ == "__main__":
     BUGS[sys.argv.pop(1)]()
-    runpy.run_module("raftstore.faults.process", run_name="__main__")
+    runpy.run_module("campaigns.store.process", run_name="__main__")

@@ -19,10 +19,10 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
+from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore import wire
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError
-from raftstore.faults.processes import StoreProcesses, free_addresses
 from raftstore.service import MAX_REQUEST_BYTES
 from raftstore.types import Compare, Put, Range, Txn
 from raftstore.wire import Kind

@@ -11,8 +11,8 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
+from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore.client import StoreClient
-from raftstore.faults.processes import StoreProcesses, free_addresses
 from raftstore.gateway import protocol_pb2 as pb
 
 TTL_S = 4

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from cluster.faults.servers import campaigns
-from cluster.faults.servers.processes import ServerProcesses
+from campaigns.servers import campaigns
+from campaigns.servers.processes import ServerProcesses
 
 pytestmark = pytest.mark.timeout(120)
 

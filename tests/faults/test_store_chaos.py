@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from raftstore.faults import campaigns
-from raftstore.faults.processes import StoreProcesses
+from campaigns.store import campaigns
+from campaigns.store.processes import StoreProcesses
 
 pytestmark = pytest.mark.timeout(120)
 

@@ -12,9 +12,9 @@ import pytest
 from patience import Limit, seconds, within
 
 from actors.seams import system_seams
+from campaigns.store.processes import StoreProcesses
 from raftstore.client import StoreClient
 from raftstore.errors import Unavailable, UnknownOutcome
-from raftstore.faults.processes import StoreProcesses
 from raftstore.types import Compare, Put, Range
 
 WORKERS = 8

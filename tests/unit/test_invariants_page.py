@@ -40,7 +40,8 @@ def test_every_test_that_the_page_names_exists() -> None:
 
 def names_in_code() -> set[str]:
     """Modules, folders, and what they define."""
-    paths = [path for top in ("actors", "cluster", "raftstore") for path in (ROOT / top).rglob("*")]
+    tops = ("actors", "cluster", "raftstore", "tests/campaigns")
+    paths = [path for top in tops for path in (ROOT / top).rglob("*")]
     sources = [path.read_text() for path in paths if path.suffix == ".py"]
     defined = re.findall(r"^ *(?:async )?(?:def|class) (\w+)", "\n".join(sources), re.MULTILINE)
     return {path.stem for path in paths} | set(defined)

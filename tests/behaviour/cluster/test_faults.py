@@ -41,7 +41,7 @@ HEALTHY = "jsonpath={.status.currentHealthy}"
 
 
 def test_one_kill_of_everything_loses_no_acknowledged_write(cluster):
-    command = [sys.executable, "-m", "cluster.faults.smoke", str(cluster.folder), str(EXAMPLE)]
+    command = [sys.executable, "-m", "campaigns.smoke", str(cluster.folder), str(EXAMPLE)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -170,17 +170,17 @@ def test_pods_that_are_cut_off_do_not_answer_until_the_fault_ends(cluster, tmp_p
 
 @pytest.mark.more
 def test_an_experiment_fails_on_a_cluster_with_the_bug_that_it_is_for():
-    command = [sys.executable, "-m", "cluster.faults.planted", "--only", "node-killed"]
+    command = [sys.executable, "-m", "campaigns.planted", "--only", "node-killed"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(280))
     assert "restarted, although no fault stopped it" in done.stdout
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.more
-def test_an_experiment_that_is_applied_runs_and_tells_its_verdict(cluster):
-    command = [*RAYKUBE, "chaos", "serve"]
+@pytest.mark.parametrize("verb", ["serve", "enable"])
+def test_an_experiment_that_is_applied_runs_and_tells_its_verdict(cluster, verb):
     environment = {**os.environ, "RAYKUBE_HOME": cluster.home, "RAYKUBE_NAME": cluster.name}
-    serving = subprocess.Popen(command, env=environment)
+    serving = subprocess.Popen([*RAYKUBE, "chaos", verb], env=environment)
     try:
         eventually(lambda: cluster.kubectl("get", "experiments", check=False).returncode == 0)
         experiment = cluster.raykube("chaos", "show", "store-follower-killed").stdout
@@ -191,11 +191,12 @@ def test_an_experiment_that_is_applied_runs_and_tells_its_verdict(cluster):
     finally:
         serving.send_signal(signal.SIGINT)
         serving.wait(seconds())
+        cluster.raykube("chaos", "disable", check=verb == "enable")
         cluster.kubectl("delete", "crd", "experiments.chaos.raykube.dev", check=False)
 
 
 def test_draining_nodes_under_load_loses_no_request(cluster):
-    command = [sys.executable, "-m", "cluster.faults.drain", str(cluster.folder), "2"]
+    command = [sys.executable, "-m", "campaigns.drain", str(cluster.folder), "2"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(200))
     print(done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -207,7 +208,7 @@ def test_draining_nodes_under_load_loses_no_request(cluster):
 @pytest.mark.more
 def test_a_kubelet_that_is_killed_beside_the_cluster_harms_no_pod(cluster):
     words = (str(cluster.folder), "--times", "1", "--pods", "1")
-    command = [sys.executable, "-m", "cluster.faults.kubelets", *words]
+    command = [sys.executable, "-m", "campaigns.kubelets", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=seconds(200))
     assert done.returncode == 0, done.stdout + done.stderr
     assert json.loads(done.stdout)["kills"] == 1

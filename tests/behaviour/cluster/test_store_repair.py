@@ -13,8 +13,8 @@ from patience import eventually
 
 from actors.seams import system_seams
 from actors.tasks import alongside
+from campaigns.workloads import Writer
 from cluster.client.config import ClientConfig
-from cluster.faults.workloads import Writer
 from raftstore.client import StoreClient
 
 

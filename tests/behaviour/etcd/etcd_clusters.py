@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from patience import eventually, seconds
 
-from raftstore.faults.processes import StoreProcesses, free_addresses
+from campaigns.store.processes import StoreProcesses, free_addresses
 
 NAMES = ("m0", "m1", "m2")
 

@@ -14,7 +14,7 @@ from patience import seconds
 from suite.plane import Plane
 from suite.runtimes import OTHER_USER, kubelet_process
 
-from cluster.faults.kubelets.campaign import Kills
+from campaigns.kubelets.campaign import Kills
 
 TIMES, PODS = 2, 3
 

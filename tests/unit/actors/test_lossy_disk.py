@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from actors.faults.disk import LossyDisk, flip_bit
 from actors.seams.disk import SystemDisk
+from campaigns.store.lossy_disk import LossyDisk, flip_bit
 
 
 def _disk(seed: int = 1, **odds: float) -> LossyDisk:

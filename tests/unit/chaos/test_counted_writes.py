@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 from unittest import mock
 
-from cluster.faults import workloads
+from campaigns import workloads
 
 
 def test_a_write_acknowledged_while_the_list_is_read_is_not_lost() -> None:

@@ -1,10 +1,10 @@
-"""How `scripts/chaos busy` counts changes of leaders."""
+"""How a run notices leader changes."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from cluster.faults.busy import Leaders
+from cluster.chaos.targets import new_leader
 
 
 def picture(**leads: bool) -> dict[str, Any]:
@@ -12,14 +12,14 @@ def picture(**leads: bool) -> dict[str, Any]:
 
 
 def test_a_change_counts_once_though_the_last_leaders_health_is_told_late() -> None:
-    leaders = Leaders()
+    leaders = ["b"]
     for seen in (
-        picture(a=True, b=False),
+        picture(a=False, b=True),
         picture(a=False, b=False),
         picture(a=True, b=True),
         picture(a=True, b=True),
-        picture(a=False, b=True),
-        picture(a=False, b=True),
+        picture(a=True, b=False),
+        picture(a=True, b=False),
     ):
-        leaders.look(seen)
-    assert leaders.changes == {"scheduler": 1}
+        leaders += filter(None, [new_leader(seen, "scheduler", leaders[-1])])
+    assert leaders == ["b", "a"]

@@ -6,7 +6,7 @@ from importlib import resources
 
 import pytest
 
-from cluster.faults.planted.bugs import BUGS, EXPERIMENTS
+from campaigns.planted.bugs import BUGS, EXPERIMENTS
 
 
 def test_each_experiment_of_the_catalogue_has_a_bug_to_find() -> None:

@@ -16,7 +16,7 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
-from raftstore.faults.processes import free_addresses
+from campaigns.store.processes import free_addresses
 from raftstore.grpc_server import frames
 from raftstore.grpc_server.call import Call
 from raftstore.grpc_server.connection import MAX_UNSENT_BYTES

@@ -21,7 +21,7 @@ from patience import eventually, timeout
 from suite.plane import Object, Plane
 
 from actors.seams import system_seams
-from cluster.faults.kubelets.process import KubeletProcess
+from campaigns.kubelets.process import KubeletProcess
 from cluster.kubelet.network import availability
 from cluster.kubelet.runtimes.reap import reap
 from cluster.kubelet.simulated.fleet import Fleet

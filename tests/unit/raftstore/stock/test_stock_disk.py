@@ -15,8 +15,8 @@ from pysyncobj.config import SERIALIZER_STATE
 from pysyncobj.journal import FileJournal
 
 from actors.seams import system_seams
+from campaigns.store.processes import free_addresses
 from raftstore.client import StoreClient
-from raftstore.faults.processes import free_addresses
 from raftstore.member import Member
 from raftstore.raft import snapshot
 from raftstore.raft.consensus import Position

@@ -1,0 +1,97 @@
+"""Runs experiments on clusters with a bug: `python -m campaigns.planted --only store`."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from importlib import resources
+from pathlib import Path
+
+from campaigns.planted.bugs import EXPERIMENTS, VARIABLE
+from cluster.chaos.experiment import read
+from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
+from cluster.machinery import config_files
+from cluster.machinery.codec import yaml_codec
+
+CLUSTER = ("--api-servers", "2", "--nodes", "2", "--no-metrics", "--no-ingress", "--wait", "5m")
+DURATION_S = 25.0
+RECOVERY = "25s"
+"""Enough for a cluster without a bug; one that has it may not recover at all."""
+
+
+def main() -> int:
+    """The number of bugs that were not found, as the exit code."""
+    parser = argparse.ArgumentParser(prog="scripts/chaos planted")
+    parser.add_argument("--only", default="", metavar="TEXT", help="in the experiment or the bug")
+    parser.add_argument("--seed", type=int, default=1)
+    given = parser.parse_args()
+    chosen = {e: bug for e, bug in sorted(EXPERIMENTS.items()) if given.only in f"{e}: {bug}"}
+    if not chosen:
+        parser.error(f"no experiment and no bug has {given.only!r} in it")
+    missed = sum(not _found(experiment, bug, given.seed) for experiment, bug in chosen.items())
+    return min(missed, 1)
+
+
+def _found(experiment: str, bug: str, seed: int) -> bool:
+    with tempfile.TemporaryDirectory(prefix="rk-") as home:
+        result = _run(Path(home), experiment, bug, seed)
+    found = bool(result["verdict"] == FAILED)
+    told = FAILED if found else f"NOT FOUND, {result['verdict']}"
+    print(f"{experiment}: {bug}: {told}: {next(iter(result['reasons']), '')}", flush=True)
+    return found
+
+
+def _run(home: Path, experiment: str, bug: str, seed: int) -> Row:
+    """Its result on a cluster of its own."""
+    file = home / f"{experiment}.yaml"
+    file.write_bytes(_shortened(experiment))
+    try:
+        up = _raykube(home, bug, "up", "-q", "--kubeconfig", str(home / "kubeconfig"), *CLUSTER)
+        if up.returncode:
+            return _unknown(f"no cluster: {up.stderr.strip()}")
+        run = _raykube(home, bug, "chaos", "run", str(file), "--seed", str(seed), "-o", "json")
+        return _result(run)
+    finally:
+        _raykube(home, bug, "down", "-q")
+
+
+def _shortened(experiment: str) -> bytes:
+    """As long as each of its faults needs to come once."""
+    file = resources.files("cluster.chaos").joinpath("catalogue", f"{experiment}.yaml")
+    document = config_files.parse(file.read_bytes(), experiment)
+    spec = document["spec"]
+    last_s = max(fault.after_s for fault in read(document).faults)
+    spec["duration"] = f"{max(DURATION_S, last_s + 5):g}s"
+    spec.setdefault("objectives", {})["recovery"] = RECOVERY
+    return yaml_codec.encode(document)
+
+
+def _result(run: subprocess.CompletedProcess[str]) -> Row:
+    try:
+        found: Row = json.loads(run.stdout)
+    except ValueError:
+        return _unknown(f"no result: {run.stderr.strip()}")
+    if found["verdict"] == PASSED:
+        found["reasons"] = [run.stderr.strip()]
+    return found
+
+
+def _unknown(reason: str) -> Row:
+    return {"verdict": UNDECIDED, "reasons": [reason]}
+
+
+def _raykube(home: Path, bug: str, *words: str) -> subprocess.CompletedProcess[str]:
+    own = {"RAYKUBE_HOME": str(home), "RAYKUBE_NAME": "planted", VARIABLE: bug}
+    own |= {"RAY_gcs_storage": "rocksdb", "RAY_gcs_storage_path": str(home / "ray-head")}
+    command = [sys.executable, "-m", "campaigns.planted.command", *words]
+    return subprocess.run(
+        command, env=os.environ | own, capture_output=True, text=True, check=False
+    )
+
+
+if __name__ == "__main__":
+    sys.exit(main())
