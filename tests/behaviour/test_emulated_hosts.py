@@ -31,7 +31,7 @@ def hosts(*words: str) -> str:
 
 def tried(*words: str) -> subprocess.CompletedProcess[str]:
     command = [RAYKUBE, "hosts", *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=seconds(120))
+    return subprocess.run(command, capture_output=True, text=True, timeout=seconds(400))
 
 
 def test_a_host_has_its_own_home_and_network_and_can_be_switched_off(home: Path) -> None:
@@ -48,3 +48,30 @@ def test_a_host_has_its_own_home_and_network_and_can_be_switched_off(home: Path)
     hosts("delete")
     assert "there are no hosts" in tried("list").stderr
     assert not home.exists()
+
+
+HOST_FAULTS = """
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: host}
+spec:
+  duration: 1s
+  objectives: {recovery: 5m}
+  load: {clients: 1}
+  faults: [{action: ACTION, target: {kind: node}, after: 0s, for: 10s}]
+"""
+
+
+@pytest.mark.more
+@pytest.mark.timeout(900)
+def test_experiments_unplug_and_switch_off_another_host_and_it_returns(tmp_path: Path) -> None:
+    hosts("create", "2")
+    up = ("raykube", "up", "--ray-address=auto", "--nodes=auto", "--members=1", "--wait=10m")
+    hosts("run", "1", *up)
+    for action, effect in (("UnplugHost", "not responding"), ("SwitchOffHost", "processes exited")):
+        (file := tmp_path / "host.yaml").write_text(HOST_FAULTS.replace("ACTION", action))
+        hosts("run", "2", "sh", "-c", "sleep 1000 >/dev/null 2>&1 & echo $! >$HOME/pid")
+        done = tried("run", "1", "raykube", "chaos", "run", str(file))
+        assert (done.returncode, effect in done.stdout) == (0, True), done.stdout + done.stderr
+        survived = tried("run", "2", "sh", "-c", "grep -q 1000 /proc/$(cat $HOME/pid)/cmdline")
+        assert (survived.returncode == 0) == (action == "UnplugHost")

@@ -46,9 +46,24 @@ ELSEWHERE = {
         "raykube chaos run store-leader-killed --writes 50/s",
         "raykube chaos run mine.yaml --report page.html",
         "raykube chaos report",
-        "raykube chaos serve",
+        "raykube chaos enable",
+        "raykube chaos disable",
         "raykube stress --nodes 1000 --pods 10000 --churn 20/s --watchers 100 --duration 10m "
         "--report stress.html",
+    ],
+    "tests/behaviour/cluster/test_verdicts.py": [
+        "raykube chaos stop",
+        "raykube chaos run mine.yaml --dry-run",
+        "raykube chaos run mine.yaml --baseline",
+        "raykube chaos run mine.yaml --repeat 5 --junit results.xml -o json",
+        "kubectl apply -f examples/shop/shop.yaml",
+        "kubectl rollout status deployment --namespace shop",
+        "raykube chaos run examples/shop/experiment.yaml --dry-run",
+        "raykube chaos run examples/shop/experiment.yaml --report shop.html",
+        "kubectl scale deployment/web --namespace shop --replicas 2",
+        "kubectl set env deployment/web --namespace shop TIMEOUT=0.3",
+        "kubectl rollout status deployment/web --namespace shop",
+        "raykube chaos run examples/shop/experiment.yaml --junit shop.xml",
     ],
     "tests/behaviour/cluster/test_kubectl.py": ["scripts/run", "kubectl describe node node-0"],
     "tests/behaviour/cluster/test_lifecycle.py": [
@@ -119,7 +134,6 @@ ELSEWHERE = {
         'scripts/simulate planted --only "watch"',
     ],
     "tests/unit/chaos/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],
-    "tests/unit/cli/test_chaos.py": ["raykube chaos stop"],
     "tests/unit/cli/test_cli.py": ["raykube up --controllers '*,-pod-count'"],
     "tests/unit/cli/test_cli_images.py": [
         "raykube image load rootfs --as app:1",

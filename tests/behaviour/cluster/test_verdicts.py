@@ -7,6 +7,7 @@ import copy
 import json
 import os
 import random
+import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -16,7 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 import yaml
-from cluster_commands import RAYKUBE, Cluster
+from cluster_commands import RAYKUBE, ROOT, Cluster
 from patience import eventually, seconds, timeout
 
 from cluster.chaos import actions, evidence, execution, experiment, pod_actions, runner
@@ -305,3 +306,27 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     assert (last["verdict"], last["warnings"]) == ("Undecided", [])
     [baseline] = perform(shop, document(checks=[check("web")]))  # It needs every component ready.
     assert (baseline["verdict"], baseline["baseline"]) == ("Passed", True), baseline["reasons"]
+
+
+@pytest.mark.more
+def test_the_tutorial_finds_two_weaknesses_and_passes_once_they_are_fixed(shop: Cluster) -> None:
+    example, page = ROOT / "examples/shop", ROOT / "docs/first-experiment.md"
+
+    def outages(*options: str) -> tuple[str, list[int]]:
+        """Return the verdict, and for each run the number of outages that exceed the limit."""
+        file = str(example / "experiment.yaml")
+        shown = json.loads(shop.raykube("chaos", "run", file, *options, check=False).stdout)
+        runs = [run["checks"][0]["outages"] for run in shown.get("runs", [shown])]
+        return shown["verdict"], [sum(each["forSeconds"] > 1 for each in run) for run in runs]
+
+    shop.kubectl("apply", "-f", str(example / "shop.yaml"))
+    try:
+        shop.kubectl("rollout", "status", "deployment", "--namespace", "shop", timeout())
+        assert outages("-o", "json", "--baseline") == ("Passed", [0])
+        verdict, [found] = outages("-o", "json")
+        assert (verdict, found > 0) == ("Failed", True)
+        for command in re.findall(r"^kubectl (.*deployment/web.*)", page.read_text(), re.MULTILINE):
+            shop.kubectl(*command.split())
+        assert outages("-o", "json", "--repeat", "2") == ("Passed", [0, 0])
+    finally:
+        shop.kubectl("delete", "namespace", "shop", "--wait=false")
