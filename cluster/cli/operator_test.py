@@ -34,8 +34,10 @@ def run(
     try:
         report = search.run(limit, only)
     except Impossible as error:
+        if output == "json":
+            click.echo(json.dumps(Report([], 0, problem=str(error)).row(), indent=2))
         hint = "the scenario has to work without disturbances first"
-        raise CommandError(str(error), hint=hint) from None
+        raise CommandError(f"{test.name}: undecided: {error}", hint=hint, code=FAILED) from None
     click.echo(json.dumps(report.row(), indent=2) if output == "json" else _told(report, file))
     if report.verdict != PASSED:
         raise CommandError(f"{test.name}: {report.verdict.lower()}", code=FAILED)
@@ -65,6 +67,7 @@ def _lines(report: Report, file: str) -> Iterator[str]:
     for result in report.results:
         if result.verdict != PASSED:
             yield from _finding(result, file)
+    yield from report.reasons
     counted = len(report.results)
     if report.unsteady:
         yield f"not compared, as it differs between good runs: {', '.join(report.unsteady[:SHOWN])}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
+from actors.injection import Evidence
 from cluster.operator_tests.plans import Miss, Old, Plan, Stop
 from cluster.operator_tests.record import Record
 
@@ -18,7 +19,9 @@ class Run(Protocol):
         """Of the API, for the operator only."""
         ...
 
-    def end_fault(self) -> None: ...
+    def end_fault(self) -> Evidence:
+        """End the API fault, and return the effects that the API server observed."""
+        ...
 
     def kill(self) -> None:
         """The operator, which has no time to do anything about it."""
@@ -38,9 +41,10 @@ class Run(Protocol):
 
 
 class Disturbance:
-    """None at all. Steps are counted from 1. `reached`: whether it has happened."""
+    """None at all. Steps are counted from 1."""
 
-    reached = True
+    doubt = ""
+    """Why the disturbance is not known to have taken effect. Only an observation clears it."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
@@ -62,7 +66,8 @@ class Disturbance:
 class Stopping(Disturbance):
     def __init__(self, run: Run, plan: Stop) -> None:
         super().__init__(run)
-        self._plan, self.reached = plan, False
+        self._plan, self._has_killed = plan, False
+        self.doubt = f"the operator made no {plan.verb} of {plan.resource} number {plan.number}"
 
     def before_start(self) -> None:
         requests = {"verbs": [self._plan.verb], "resources": [self._plan.resource]}
@@ -72,17 +77,18 @@ class Stopping(Disturbance):
 
     def tick(self) -> None:
         done = self._run.record.count(self._plan.verb, self._plan.resource)
-        if not self.reached and done >= self._plan.number:
-            self.reached = True
+        if not self._has_killed and done >= self._plan.number:
+            self._has_killed = True
             self._run.kill()
-            self._run.end_fault()
+            is_stopped = self._run.end_fault().get("requests hit", 0) >= self._plan.number
+            self.doubt = "" if is_stopped else "the API server did not stop the operator's requests"
             self._run.start()
 
 
 class LookingBack(Disturbance):
     def __init__(self, run: Run, plan: Old) -> None:
         super().__init__(run)
-        self._plan, self.reached = plan, False
+        self._plan, self.doubt = plan, "the operator was served no list from an old state"
         self._revision = 0
 
     def before(self, step: int) -> None:
@@ -98,15 +104,17 @@ class LookingBack(Disturbance):
             self._run.begin_fault({"effect": "OldState", "revision": self._revision})
             lists = self._run.record.old_lists
             self._run.start()
-            self.reached = self._run.until(lambda: self._run.record.old_lists > lists)
+            self._run.until(lambda: self._run.record.old_lists > lists)
             self._run.rest()
-            self._run.end_fault()
+            if self._run.end_fault().get("lists served from an old state"):
+                self.doubt = ""
 
 
 class Missing(Disturbance):
     def __init__(self, run: Run, plan: Miss) -> None:
         super().__init__(run)
-        self._plan, self.reached = plan, False
+        self._plan, self.doubt = plan, "no watch of the operator missed an event"
+        self._watches: int | None = None
 
     def before(self, step: int) -> None:
         if step == self._plan.first:
@@ -114,9 +122,13 @@ class Missing(Disturbance):
             self._run.begin_fault({"effect": "SkipEvents"})
 
     def after(self, step: int) -> None:
-        if step == self._plan.last:
-            self._run.end_fault()
-            self.reached = True
+        if step == self._plan.last and self._run.end_fault().get("watches held"):
+            self._watches = self._run.record.watches
+
+    def tick(self) -> None:
+        # The API server closes the watches that missed an event, and the audit log shows that.
+        if self._watches is not None and self._run.record.watches > self._watches:
+            self.doubt = ""
 
     def leaves_out(self, step: int) -> bool:
         return self._plan.first < step < self._plan.last

@@ -12,13 +12,13 @@ from cluster.operator_tests.written import Ignored
 
 @dataclass(frozen=True)
 class Outcome:
-    """`problems`: what did not come true. `reached`: whether the plan was carried out.
+    """`problems`: what did not come true. `doubt`: why the disturbance may have had no effect.
     `said`: the operator's last output, if there are problems."""
 
     record: Record
     state: State
     problems: Sequence[str] = ()
-    reached: bool = True
+    doubt: str = ""
     said: str = ""
 
 

@@ -50,7 +50,8 @@ class Write:
 
 class Record:
     """Of one run. `requests`: how many the operator has made; `old_lists`: those of them that take
-    what a cache has; `changes`: of objects, by anyone."""
+    what a cache has; `watches`: starts and ends of its watches; `changes`: of objects, by
+    anyone."""
 
     def __init__(self, operator: str) -> None:
         """`operator`: the user that it is."""
@@ -58,7 +59,7 @@ class Record:
         self.writes: list[Write] = []
         self.created: Counter[str] = Counter()
         """How often each object came to be, named as in `comparison.State`."""
-        self.requests = self.changes = self.old_lists = 0
+        self.requests = self.changes = self.old_lists = self.watches = 0
         self._numbers: Counter[tuple[str, str]] = Counter()
         self._versions: dict[tuple[str, str, str], str] = {}
 
@@ -67,6 +68,7 @@ class Record:
         self.requests += is_operator
         if event["verb"] in ("get", "list", "watch"):
             self.old_lists += is_operator and _takes_old(event)
+            self.watches += is_operator and event["verb"] == "watch"
         elif event["responseStatus"]["code"] < 400 and "objectRef" in event:
             self._written(event, is_operator)
 

@@ -59,7 +59,11 @@ class Search:
             result = verdict.agreed([verdict.judge(plan, self._runs, each) for each in outcomes])
             if result is None:
                 outcomes.append(self._trial.run(plan, self._runs.ended_as))
-            elif result.verdict == PASSED or len(self._runs) == GOOD_RUNS:
+            elif (
+                result.verdict == PASSED
+                or len(self._runs) == GOOD_RUNS
+                or all(each.doubt and not each.problems for each in outcomes)
+            ):
                 return result
             else:
                 good = self._trial.run()

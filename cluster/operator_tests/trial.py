@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from actors.injection import Evidence
 from cluster.machinery.cel import CelError
 from cluster.machinery.status import ApiError
 from cluster.operator_tests import comparison, disturbances
@@ -75,7 +76,7 @@ class _Run:
         state = self._end(is_as_expected)
         self._check()
         said = self._operator.last_output if self._problems else ""
-        return Outcome(self.record, state, self._problems, disturbance.reached, said)
+        return Outcome(self.record, state, self._problems, disturbance.doubt, said)
 
     def _install(self) -> None:
         """A Deployment has started by itself: what it has done until now does not count."""
@@ -96,7 +97,7 @@ class _Run:
             raise Impossible(f"the operator cannot be started: {error}") from None
         if not self.until(lambda: self.record.requests > 0, START_S):
             said = self._operator.last_output
-            raise Impossible(f"the operator has asked the API server nothing. It says:\n{said}")
+            raise Impossible(f"the operator sent no request to the API server. Its output:\n{said}")
         self.rest()
 
     # ---- steps
@@ -195,8 +196,9 @@ class _Run:
         requests = {**settings.get("requests", {}), "user": self._user}
         self._kube.begin_api_fault({**settings, "requests": requests})
 
-    def end_fault(self) -> None:
-        self._kube.end_faults()
+    def end_fault(self) -> Evidence:
+        self._follow()
+        return self._kube.end_faults()
 
     def kill(self) -> None:
         self._operator.kill()

@@ -10,7 +10,7 @@ from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import PATTERNS, Miss, Plan
 
 PASSED, FOUND, UNDECIDED = "Passed", "Found", "Undecided"
-NOT_REACHED = "the run did not come to the point of the disturbance"
+NO_PLANS = "no disturbance was tried: add steps that change objects which the operator watches"
 RUNS = 3
 
 
@@ -32,28 +32,35 @@ class Result:
 @dataclass(frozen=True)
 class Report:
     """`possible`: how many plans there were to choose from. `unsteady`: what differed between two
-    good runs, and was not compared."""
+    good runs, and was not compared. `problem`: why the scenario could not run."""
 
     results: Sequence[Result]
     possible: int
     unsteady: Sequence[str] = field(default_factory=list)
+    problem: str = ""
+
+    @property
+    def reasons(self) -> list[str]:
+        """Return why no plan was tried."""
+        return [] if self.results else [self.problem or NO_PLANS]
 
     @property
     def verdict(self) -> str:
-        found = {result.verdict for result in self.results}
+        found = {result.verdict for result in self.results} or {UNDECIDED}
         return next((each for each in (FOUND, UNDECIDED) if each in found), PASSED)
 
     def row(self) -> dict[str, Any]:
         return {
-            "verdict": self.verdict, "possiblePlans": self.possible,
+            "verdict": self.verdict, "reasons": self.reasons, "possiblePlans": self.possible,
             "unsteady": [*self.unsteady], "plans": [result.row() for result in self.results],
         }  # fmt: skip
 
 
 def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
     """Of one run."""
-    if not outcome.reached and not outcome.problems:
-        return Result(plan, UNDECIDED, [NOT_REACHED])
+    if outcome.doubt:
+        reason = f"the disturbance had no observed effect: {outcome.doubt}"
+        return Result(plan, UNDECIDED, [reason, *outcome.problems])
     told = [*outcome.problems, *good.differences(outcome)]
     if not isinstance(plan, Miss):
         told += good.never_created(outcome)

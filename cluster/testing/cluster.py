@@ -12,6 +12,7 @@ from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, S
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
 
+from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig, ClientError, Unreachable
@@ -40,8 +41,8 @@ class Parts(Protocol):
 
     def give_back(self, component: str) -> None: ...
 
-    def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
-        """Into every API server: see `actors.injection`."""
+    def inject(self, injection: Injection) -> list[Evidence]:
+        """Send an injection to every API server, and return the evidence that they report."""
         ...
 
 
@@ -57,6 +58,7 @@ class Cluster:
         config = ClientConfig.from_kubeconfig(self.kubeconfig)
         self._client = Client(config, system_seams(), MANAGER)
         self._known: list[Resource] = []
+        self._fault_id = uuid.uuid4().hex
 
     def _do(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Waits for a server that is busy, or away for a while. Raises Unreachable."""
@@ -204,10 +206,15 @@ class Cluster:
 
     def begin_api_fault(self, settings: Mapping[str, Any]) -> None:
         """Settings: `cluster.apiserver.injection.rules.Rule`."""
-        self._parts.inject("api", settings, FAULT_S)
+        self._parts.inject(Injection("api", settings, FAULT_S, id=self._fault_id))
 
-    def end_faults(self) -> None:
-        self._parts.inject(HEAL, {}, 0)
+    def end_faults(self) -> Evidence:
+        """End the API fault, and return its observed effects, such as `{"requests hit": 3}`."""
+        total: Evidence = {}
+        for evidence in self._parts.inject(Injection(HEAL, id=self._fault_id)):
+            total |= {what: total.get(what, 0) + count for what, count in evidence.items()}
+        self._fault_id = uuid.uuid4().hex
+        return total
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
         """What the real one prints. Raises CalledProcessError, whose `stderr` says why."""

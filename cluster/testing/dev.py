@@ -7,10 +7,11 @@ import json
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from actors.injection import Evidence, Injection
 from cluster.testing.cluster import Cluster
 
 AUDIT_POLICY = "audit-policy.yaml"
@@ -55,22 +56,25 @@ class _DevProcess:
     def give_back(self, component: str) -> None:
         self._ask("start", component)
 
-    def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
-        self._ask("inject", "api-server", fault, dict(settings), for_s)
+    def inject(self, injection: Injection) -> list[Evidence]:
+        fields = injection.fault, dict(injection.settings), injection.for_s, injection.id
+        return [*self._ask("inject", "api-server", *fields).values()]
 
-    def _ask(self, *request: Any) -> None:
+    def _ask(self, *request: Any) -> Any:
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps(request) + "\n")
         self._process.stdin.flush()
-        self._read()
+        return self._read()
 
-    def _read(self) -> None:
+    def _read(self) -> Any:
         assert self._process.stdout is not None
         answer = self._process.stdout.readline()
         if not answer:
             raise RuntimeError(f"the cluster ended:\n{self._log.read_text(errors='replace')}")
-        if problem := json.loads(answer):
-            raise ValueError(problem)
+        result = json.loads(answer)
+        if result and isinstance(result, str):
+            raise ValueError(result)
+        return result
 
     def end(self) -> None:
         """It has nothing to save."""

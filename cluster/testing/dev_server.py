@@ -1,8 +1,8 @@
 """The process of a `dev_cluster`: `python -m cluster.testing.dev_server FOLDER NODES`.
 
 Prints a line with `""` when it is ready, and one for each request on its standard input, which are
-`["stop" or "start", COMPONENT]` and `["inject", COMPONENT, FAULT, SETTINGS, SECONDS]`: what was
-wrong, or `""`. It ends with that input.
+`["stop" or "start", COMPONENT]` and `["inject", COMPONENT, FAULT, SETTINGS, SECONDS, ID]`: an error
+message, `""`, or the evidence of faults by id. It exits when that input is closed.
 
 Where the folder has an `audit-policy.yaml`, requests are noted in `audit.log`, and a program under
 test gets a user of its own from `operator.kubeconfig`.
@@ -22,7 +22,7 @@ import uvloop
 
 from actors.component import Component
 from actors.errors import ActorError
-from actors.injection import Injection
+from actors.injection import Evidence, Injection
 from actors.injection.inject import Own, inject
 from actors.seams import system_seams
 from cluster.apiserver.server import ApiServer
@@ -61,26 +61,25 @@ class DevServer:
         await register(client, nodes, Model(), fleets=[FLEET], prefix="node")
         await client.close()
 
-    async def obey(self, verb: str, name: str, *more: Any) -> str:
+    async def obey(self, verb: str, name: str, *more: Any) -> str | dict[str, Evidence]:
         if name not in KINDS:
             return f"no component {name!r}; there are: {', '.join(KINDS)}"
         if verb == "inject":
-            return await self._inject(name, *more)
+            return await self._inject(name, Injection(*more))
         if verb == "stop" and name in self._running:
             await self._running.pop(name).stop()
         elif verb == "start" and name not in self._running:
             await self.start_one(name)
         return ""
 
-    async def _inject(self, name: str, fault: str, settings: dict[str, Any], for_s: float) -> str:
+    async def _inject(self, name: str, injection: Injection) -> str | dict[str, Evidence]:
         if name not in self._running:
             return f"{name} is away"
         own: Own = getattr(self._running[name], "faults", dict)()
         try:
-            await inject(self._seams, Injection(fault, settings, for_s), own)
+            return await inject(self._seams, injection, own)
         except ActorError as error:
             return str(error)
-        return ""
 
     async def start_one(self, name: str) -> None:
         component: Component = KINDS[name](self._store) if name == "api-server" else KINDS[name]()

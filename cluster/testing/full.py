@@ -7,11 +7,11 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from actors import control, discovery
+from actors.injection import Evidence, Injection
 from cluster.testing.cluster import Cluster
 
 NAME = "test"
@@ -58,9 +58,14 @@ class _Command:
     def give_back(self, component: str) -> None:
         self.run("kill", component, "--release")
 
-    def inject(self, fault: str, settings: Mapping[str, Any], for_s: float) -> None:
+    def inject(self, injection: Injection) -> list[Evidence]:
         folder = str(Path(self._environment["RAYKUBE_HOME"], NAME))
-        request = {"verb": "inject", "fault": fault, "settings": dict(settings), "for_s": for_s}
+        request = {
+            "verb": "inject", "fault": injection.fault, "id": injection.id,
+            "settings": dict(injection.settings), "for_s": injection.for_s,
+        }  # fmt: skip
+        found: list[Evidence] = []
         for name, entry in discovery.read(folder).items():
             if entry["kind"] == "api-server":
-                control.call(folder, {**request, "name": name})
+                found += (control.call(folder, {**request, "name": name}) or {}).values()
+        return found

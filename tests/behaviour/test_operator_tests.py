@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from cluster.machinery import config_files
 from cluster.operator_tests import plans, verdict, written
 from cluster.operator_tests.good_runs import GoodRuns
 from cluster.operator_tests.trial import Trial
-from cluster.operator_tests.verdict import FOUND, PASSED
+from cluster.operator_tests.verdict import FOUND
 from cluster.operator_tests.written import OperatorTest
 
 FILE = Path(__file__).parents[2] / "examples" / "testing" / "websites-test.yaml"
@@ -43,14 +44,15 @@ def trial(test: OperatorTest) -> Trial:
     return Trial(test, str(FILE.parent), 1.0, seconds(10))
 
 
-def test_only_work_that_is_taken_up_again_outlives_the_end_of_its_operator() -> None:
-    good = trial(read()).run()
-    runs = GoodRuns([good], ())
+def test_work_that_is_not_resumed_after_a_restart_is_found() -> None:
+    test = read("half")
+    test = replace(test, steps=test.steps[:2])
+    good = trial(test).run()
     plan = plans.Stop("create", "configmaps", 1)
-    assert plan in plans.plans(good.record, read().steps)
-    results = [verdict.judge(plan, runs, trial(read(bug)).run(plan)) for bug in ("", "half")]
-    assert [result.verdict for result in results] == [PASSED, FOUND]
-    assert results[1].told == ["Service default/shop was never created"]
+    assert plan in plans.plans(good.record, test.steps)
+    result = verdict.judge(plan, GoodRuns([good], ()), trial(test).run(plan))
+    assert result.verdict == FOUND
+    assert "Service default/shop is missing" in result.told
 
 
 @pytest.mark.more

@@ -140,7 +140,7 @@ def test_what_does_not_show_twice_is_undecided_and_not_passed() -> None:
     runs = GoodRuns([good], ())
     passed, found, missed = (
         judge(plan, runs, outcome)
-        for outcome in (good, Outcome(record(), {}), Outcome(record(), good.state, reached=False))
+        for outcome in (good, Outcome(record(), {}), Outcome(record(), good.state, doubt="none"))
     )
     assert agreed([passed]) == passed
     assert agreed([found]) is None
@@ -148,6 +148,7 @@ def test_what_does_not_show_twice_is_undecided_and_not_passed() -> None:
     undecided = (agreed([found, passed, passed]), agreed([missed, missed]))
     assert {result and result.verdict for result in undecided} == {UNDECIDED}
     assert Report([passed, missed], 2).verdict == UNDECIDED
+    assert (Report([passed], 1).verdict, Report([], 0).verdict) == (PASSED, UNDECIDED)
 
 
 class Runs:
