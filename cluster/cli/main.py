@@ -19,6 +19,7 @@ from cluster.cli.nodes import nodes
 from cluster.cli.options import (
     ALL,
     FORCE,
+    JUNIT,
     NAME,
     OUTPUT,
     QUIET,
@@ -296,7 +297,7 @@ cli.add_command(hosts)
 @NAME
 @click.option("--nodes", type=click.IntRange(1, 20_000), default=100, show_default=True,
               help="Simulated nodes, which the test adds and removes.")  # fmt: skip
-@click.option("--pods", type=click.IntRange(1, 200_000), default=1000, show_default=True)
+@click.option("--pods", type=click.IntRange(0, 200_000), default=1000, show_default=True)
 @click.option("--churn", type=PerSecond(), default="10/s", show_default=True,
               help="How many pods are replaced each second.")  # fmt: skip
 @click.option("--watchers", type=click.IntRange(0, 500), default=10, show_default=True,
@@ -306,15 +307,21 @@ cli.add_command(hosts)
 @click.option("--faults", metavar="EXPERIMENT",
               help="Run it for the duration: a file, or one of `raykube chaos list`.")  # fmt: skip
 @click.option("--profile", metavar="PROFILE", show_default="kubernetes; faults with --faults",
-              help="The objectives: one of these names, or a file.")  # fmt: skip
+              help="One of these names, or a file with objectives and objects.")  # fmt: skip
+@click.option("--config", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
+              help="Run the jobs of a kube-burner configuration instead.")  # fmt: skip
+@click.option("--set", "overrides", multiple=True, metavar="FIELD=VALUE",
+              help="Override a field of --config: jobs.0.qps=50. May be repeated.")  # fmt: skip
 @REPORT
+@JUNIT
 @TEXT_OUTPUT
 def stress(**options: Any) -> None:
-    """Load a running cluster with pods on simulated nodes, and judge how it does.
+    """Load a running cluster with pods on simulated nodes, or with your own objects.
 
-    By the profile `kubernetes` it passes if no request fails and Kubernetes' service level
-    objectives hold: of 100 writes and reads of one object 99 take 1 s at most, 99 of 100 pods start
-    within 5 s. The profile `faults` allows 10 s, 30 s, and 1 % of failed requests.
+    With the profile `kubernetes`, the test passes if no request fails and Kubernetes' service level
+    objectives hold: a p99 latency of 1 s for requests for one object, and of 5 s for pod startup.
+    The profile `faults` allows 10 s, 30 s, and 1 % of failed requests. If an objective was not
+    measured, the verdict is Undecided.
     """
     _run("stress", **options)
 

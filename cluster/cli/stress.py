@@ -1,68 +1,101 @@
-"""`raykube stress`: simulated nodes, pods that come and go on them, and a verdict."""
+"""`raykube stress`: adds simulated nodes, runs a workload, prints the verdict, and cleans up."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import shlex
 import signal
 import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from importlib import metadata
 from pathlib import Path
 
 import click
+from click.core import ParameterSource
 
 from cluster.chaos import report as reports
+from cluster.chaos import summaries
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli import clusters, experiment_files, simulate
 from cluster.cli.errors import FAILED, USAGE, CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
-from cluster.client import Client, ClientError
 from cluster.compose import ClusterSpec
-from cluster.kubelet.simulated import registration
-from cluster.kubelet.simulated.nodes import CAPACITY, Model
-from cluster.machinery.status import ApiError
+from cluster.kubelet.simulated.nodes import Model
 from cluster.stress import profile as profiles
 from cluster.stress import runner
-from cluster.stress.load import LABEL, NAMESPACE, Plan
+from cluster.stress.burner import config as configs
+from cluster.stress.burner.jobs import Jobs
+from cluster.stress.cleanup import Journal
+from cluster.stress.load import Plan
+from cluster.stress.manifests import NODE_LABEL
+from cluster.stress.session import RUN_LABEL
+from cluster.stress.steady import SteadyLoad
 
-PREFIX = "stress"
-MODEL = Model(
-    CAPACITY["cpu"], CAPACITY["memory"], int(CAPACITY["pods"]), [], [(LABEL, "true")], True, []
-)
+PREFIX, JOURNAL = "stress", "stress-runs"
+MODEL = Model(labels=[(NODE_LABEL, "true"), ("node-role.kubernetes.io/worker", "")], tainted=True)
+PLAN_OPTIONS = ("pods", "churn", "watchers", "duration", "faults")
 CARDS = (
-    ("secondsUntilFull", "until all pods were there", " s"),
+    ("secondsUntilFull", "time to fill the cluster", " s"),
     ("podsStarted", "pods started", ""),
-    ("podStartP99Seconds", "start of a pod, 99th percentile", " s"),
-    ("writeP99Seconds", "writes, 99th percentile", " s"),
-    ("readP99Seconds", "reads, 99th percentile", " s"),
-    ("listP99Seconds", "lists, 99th percentile", " s"),
+    ("podStartP99Seconds", "p99 pod startup latency", " s"),
+    ("writeP99Seconds", "p99 write latency", " s"),
+    ("readP99Seconds", "p99 read latency", " s"),
+    ("listP99Seconds", "p99 list latency", " s"),
+    ("requests", "requests", ""),
     ("failedRequests", "requests failed", ""),
     ("acknowledgedWrites", "writes of the experiment", ""),
-    ("lostWrites", "of them lost", ""),
+    ("lostWrites", "writes lost", ""),
     ("longestOutageSeconds", "longest outage", " s"),
 )
 
 
 def run(
     name: str, nodes: int, pods: int, churn: float, watchers: int, duration: float,
-    faults: str | None, profile: str | None, report: str | None, output: str,
+    faults: str | None, profile: str | None, config: str | None, overrides: Sequence[str],
+    report: str | None, junit: str | None, output: str,
 ) -> None:  # fmt: skip
-    """Raises CommandError unless it passed."""
+    """Raises CommandError unless the verdict is Passed."""
     limits = _profile(profile or (profiles.FAULTS if faults else profiles.KUBERNETES))
-    plan = Plan(pods, churn, watchers, duration, _experiment(name, faults, duration))
-    cluster, progress = clusters.load(name), Progress(quiet=output == "json")
-    about = _about(cluster, nodes, plan, {"--faults": faults, "--profile": profile})
-    try:
-        simulate.add(cluster, nodes, MODEL, PREFIX, simulate.WAIT_S, progress)
-        result = _perform(cluster, plan, limits, progress) | about
-        click.echo(json.dumps(result, indent=2) if output == "json" else _told(result))
+    workload: runner.Workload
+    if config:
+        workload = Jobs(_config(config, overrides, limits), limits)
+        options = ["--config", config, *(word for each in overrides for word in ("--set", each))]
+        description = f"The jobs of {Path(config).name}, with {nodes:,} simulated nodes"
+    else:
+        if overrides:
+            raise CommandError("--set needs --config", code=USAGE)
+        if not pods and not limits.objects:
+            raise CommandError("--pods 0 needs a profile with objects", code=USAGE)
+        plan = Plan(pods, churn, watchers, duration, _experiment(name, faults, duration))
+        workload = SteadyLoad(plan, limits)
+        options = f"--pods {pods} --churn {churn:g}/s --watchers {watchers}".split()
+        options += ["--duration", f"{duration:g}s", *(["--faults", faults] if faults else ())]
+        sets = [limits.pods(pods, churn)] * bool(pods) + [*limits.objects]
+        parts = (f"{s.count:,} {s.name} ({s.churn_per_s:g} replaced per second)" for s in sets)
+        description = f"{', '.join(parts)}, with {nodes:,} simulated nodes"
+    options += ["--profile", profile] if profile else ()
+    cluster = clusters.load(name)
+    about = {
+        "experiment": "Stress test", "description": description,
+        "command": shlex.join(["raykube", "stress", "--nodes", str(nodes), *options]),
+        "cluster": cluster.name, "started": f"{datetime.now():%Y-%m-%d %H:%M:%S}",
+        "version": f"raykube {metadata.version('raykube')}",
+    }  # fmt: skip
+    progress = Progress(quiet=output == "json")
+    with _own_run(cluster, progress) as run_id:
+        model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
+        simulate.add(cluster, nodes, model, PREFIX, simulate.WAIT_S, progress)
+        result = asyncio.run(_until_stopped(cluster, run_id, workload, progress)) | about
+        click.echo(json.dumps(result, indent=2) if output == "json" else _summary(result))
         if report:
             Path(report).write_text(reports.page(result, _cards(result)), encoding="utf-8")
-    finally:
-        _remove_nodes(cluster)
+        if junit:
+            Path(junit).write_bytes(summaries.junit([result]))
     if result["verdict"] != PASSED:
         raise CommandError(f"stress test: {result['verdict'].lower()}", code=FAILED)
 
@@ -71,12 +104,27 @@ def _profile(name: str) -> profiles.Profile:
     try:
         return profiles.read(name)
     except (OSError, ValueError) as error:
-        hint = f"give {profiles.KUBERNETES}, {profiles.FAULTS}, or a file of the kind StressProfile"
+        hint = (
+            f"give {profiles.KUBERNETES}, {profiles.FAULTS}, or a file of the kind StressProfile; "
+            "use --config for kube-burner's files"
+        )
         raise CommandError(f"cannot read the profile: {error}", hint=hint, code=USAGE) from None
 
 
+def _config(file: str, overrides: Sequence[str], limits: profiles.Profile) -> configs.Config:
+    source = click.get_current_context().get_parameter_source
+    unused = [f"--{name}" for name in PLAN_OPTIONS if source(name) != ParameterSource.DEFAULT]
+    if unused := unused + ["a profile with objects"] * bool(limits.objects):
+        raise CommandError(f"--config cannot be combined with {unused[0]}", code=USAGE)
+    try:
+        return configs.read(Path(file), overrides)
+    except ValueError as error:
+        hint = "docs/stress.md lists the supported fields and functions"
+        raise CommandError(str(error), hint=hint, code=USAGE) from None
+
+
 def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
-    """The command. A mistake in the file is told now, not after the cluster was filled."""
+    """Return the experiment's command. The file is checked now, before the cluster is filled."""
     if faults is None:
         return []
     duration = f"{duration_s:.10g}s"
@@ -85,59 +133,50 @@ def _experiment(name: str, faults: str | None, duration_s: float) -> list[str]:
     return [sys.executable, "-P", "-m", "cluster.cli", "chaos", "run", *options, "--", faults]
 
 
-def _about(cluster: ClusterSpec, nodes: int, plan: Plan, options: dict[str, str | None]) -> Row:
-    command = f"raykube stress --nodes {nodes} --pods {plan.pods} --churn {plan.churn_per_s:g}/s"
-    command += f" --watchers {plan.watchers} --duration {plan.duration_s:g}s"
-    command += "".join(f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
-    text = f"{plan.pods:,} pods on {nodes:,} simulated nodes"
-    return {
-        "experiment": "Stress test", "command": command,
-        "description": f"{text}; each second {plan.churn_per_s:g} are replaced",
-        "cluster": cluster.name, "started": f"{datetime.now():%Y-%m-%d %H:%M:%S}",
-        "version": f"raykube {metadata.version('raykube')}",
-    }  # fmt: skip
+@contextlib.contextmanager
+def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
+    """Yield the id of a new run. The objects of recorded runs are removed before and after it."""
+    journal = Journal(Path(cluster.path(JOURNAL)))
+
+    def remove(title: str) -> None:
+        with progress.step(title):
+            for problem in simulate.with_api(cluster, journal.remove_objects):
+                click.echo(f"raykube: warning: {problem}", err=True)
+
+    with contextlib.ExitStack() as stack:
+        try:
+            stack.enter_context(journal.locked())
+        except BlockingIOError:
+            text = f"another stress test is running on cluster {cluster.name}"
+            raise CommandError(text, hint="wait for it to finish") from None
+        if journal.run_ids():
+            remove("Removing the objects of an earlier run")
+        stack.callback(remove, "Removing the run's objects and nodes")
+        yield journal.begin()
+
+
+async def _until_stopped(
+    cluster: ClusterSpec, run_id: str, workload: runner.Workload, progress: Progress
+) -> Row:
+    """Ctrl-C ends the run with the measurements so far."""
+    task = asyncio.current_task()
+    assert task is not None
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    return await runner.run(cluster.path("kubeconfig"), run_id, workload, progress.say)
 
 
 def _cards(result: Row) -> list[tuple[str, str, str]]:
-    return [card for card in CARDS if card[0] in result["figures"]]
+    """The objectives name the missing measurements, so a card needs a value."""
+    return [card for card in CARDS if result["figures"].get(card[0]) is not None]
 
 
-def _perform(
-    cluster: ClusterSpec, plan: Plan, profile: profiles.Profile, progress: Progress
-) -> Row:
-    """Ctrl-C ends it with what it has."""
-
-    async def until_stopped() -> Row:
-        task = asyncio.current_task()
-        assert task is not None
-        for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-        return await runner.run(cluster.path("kubeconfig"), plan, profile, progress.say)
-
-    try:
-        return asyncio.run(until_stopped())
-    except TimeoutError:
-        text = "the stress test cannot begin: no controller made its service account"
-        raise CommandError(text, hint=f"see `raykube status --name {cluster.name}`") from None
-    except (ApiError, ClientError) as error:
-        hint = f"if an earlier test has left it: kubectl delete namespace {NAMESPACE}"
-        is_taken = isinstance(error, ApiError) and error.reason == "AlreadyExists"
-        text = f"the stress test cannot begin: {error}"
-        raise CommandError(text, hint=hint if is_taken else "") from error
-
-
-def _remove_nodes(cluster: ClusterSpec) -> None:
-    async def work(client: Client) -> None:
-        found = await registration.simulated(client)
-        own = [n["metadata"]["name"] for n in found if LABEL in n["metadata"]["labels"]]
-        await registration.remove(client, own)
-
-    simulate.with_api(cluster, work)
-
-
-def _told(result: Row) -> str:
+def _summary(result: Row) -> str:
     rows = [("verdict", result["verdict"]), *(("", reason) for reason in result["reasons"])]
-    for name, text, unit in _cards(result):
-        value = result["figures"][name]
-        rows.append((text, "not known" if value is None else f"{value:,}{unit}"))
-    return lines([tuple(map(str, row)) for row in rows])
+    rows += [("warning", text) for text in result["warnings"]]
+    rows += [(text, f"{result['figures'][key]:,}{unit}") for key, text, unit in _cards(result)]
+    for row in result["objectives"]:
+        value = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']} "
+        text = f"{row['name']}: {value}(limit: {row['limit']:g} {row['unit']})"
+        rows.append((f"objective {summaries.objective_result(row)}", text))
+    return lines(rows)

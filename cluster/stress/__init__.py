@@ -1,4 +1,6 @@
-"""Stress tests of a running cluster: pods on simulated nodes come and go while clients watch.
+"""Stress tests of a running cluster, with pods on simulated nodes and with the user's objects.
 
-`load` asks and notes what it is told, `verdict` judges that by a `profile`.
+`load` keeps objects churning and `verdict` judges the measurements by a `profile`. `burner` runs
+kube-burner's configuration files. Both send their requests through a `session`, which labels every
+object so that `cleanup` can find it.
 """

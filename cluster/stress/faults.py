@@ -11,7 +11,7 @@ import json
 import signal
 from collections.abc import Sequence
 
-from cluster.chaos.verdict import UNDECIDED, Row, worst
+from cluster.chaos.verdict import PASSED, UNDECIDED, Row, worst
 
 FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 
@@ -44,12 +44,16 @@ async def _printed(process: asyncio.subprocess.Process) -> bytes:
 
 def joined(stress: Row, experiment: Row) -> Row:
     """The worse verdict, and what the experiment saw at the times of the stress test."""
-    verdicts = stress["verdict"], experiment["verdict"]
+    verdicts, reasons = [stress["verdict"], experiment["verdict"]], [*experiment["reasons"]]
+    if experiment["verdict"] == PASSED and not experiment.get("faults"):
+        verdicts.append(UNDECIDED)
+        reasons.append("no fault was injected")
     later_s = experiment.get("begunUnixSeconds", 0) - stress["begunUnixSeconds"]
     figures = experiment.get("figures", {})
     return stress | {
         "verdict": worst(verdicts),
-        "reasons": [*stress["reasons"], *(f"experiment: {r}" for r in experiment["reasons"])],
+        "reasons": [*stress["reasons"], *(f"experiment: {r}" for r in reasons)],
+        "warnings": [*stress["warnings"], *experiment.get("warnings", ())],
         "figures": stress["figures"] | {name: figures.get(name) for name in FIGURES},
         "objectives": [*stress["objectives"], *experiment.get("objectives", ())],
         "checks": experiment.get("checks", []),

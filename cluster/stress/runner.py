@@ -1,94 +1,85 @@
-"""Carries out a stress test on a cluster whose simulated nodes are there."""
+"""Runs a workload on a cluster that has the run's simulated nodes, and judges the result."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import Protocol
 
 from actors.seams import system_seams
 from actors.tasks import Tasks
+from cluster.chaos.history import Call
 from cluster.chaos.verdict import Observed, Row
-from cluster.client import Client, ClientConfig, ClientError
+from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.machinery.status import ApiError
-from cluster.stress import faults, verdict
-from cluster.stress.load import NAMESPACE, Load, Plan
-from cluster.stress.profile import Profile
+from cluster.stress import verdict
+from cluster.stress.pod_tracker import PodTracker
+from cluster.stress.session import Aborted, Session
 
-TELL_S, LOOK_S, SETTLE_S = 5.0, 0.1, 60.0
-REQUEST_S = 60.0
+PROGRESS_S, REQUEST_S = 5.0, 60.0
+Say = Callable[[str], None]
 
 
-async def run(kubeconfig: str, plan: Plan, profile: Profile, say: Callable[[str], None]) -> Row:
-    """The result, also of a test that is stopped by hand. Raises ApiError, ClientError or
-    TimeoutError if it could not begin: a namespace that is there already is somebody else's."""
+class Workload(Protocol):
+    findings: verdict.Findings
+    tracker: PodTracker
+
+    @property
+    def calls(self) -> Sequence[Call]: ...
+
+    async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
+        """Raises Aborted, ValueError for a template, or the error of an untimed request."""
+        ...
+
+    def judge(self, seen: Observed, session: Session) -> Row: ...
+
+
+async def run(kubeconfig: str, run_id: str, workload: Workload, say: Say) -> Row:
+    """Return the result, also if the task is cancelled. The caller removes the run's objects."""
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
+    session, tasks, seen = Session(client, run_id), Tasks(), Observed(time.monotonic())
+    informer = Informer(client, "pods", label_selector=session.selector)
+    informer.subscribe(workload.tracker.on_event)
+    informer.start()
+    tasks.keep("stress", lambda: _report_progress(workload, session, say))
     try:
-        await client.create("namespaces", {"metadata": {"name": NAMESPACE}})
-        try:
-            await _await_account(client)
-            return await _judged(client, plan, profile, say)
-        finally:
-            with contextlib.suppress(ApiError, ClientError):
-                await client.delete("namespaces", NAMESPACE)
-    finally:
-        await client.close()
-
-
-async def _judged(client: Client, plan: Plan, profile: Profile, say: Callable[[str], None]) -> Row:
-    load, tasks, experiment = Load(client, plan), Tasks(), None
-    seen, begun = Observed(time.monotonic()), {"begunUnixSeconds": round(time.time(), 3)}
-    tasks.keep("stress", lambda: _tell(load, say))
-    try:
-        experiment = await _play(load, plan, tasks)
+        await _play(workload, informer, session, tasks, say)
     except asyncio.CancelledError:
         seen.interrupted = True
     finally:
         await tasks.stop()
-    seen.ended_s, seen.calls, seen.crashed = time.monotonic(), load.calls, [*tasks.failures.counts]
-    result = verdict.judge(plan, profile, load, seen) | begun
-    return faults.joined(result, experiment) if experiment else result
+        await informer.stop()
+        await client.close()
+    seen.ended_s, seen.calls = time.monotonic(), workload.calls
+    seen.crashed = [*tasks.failures.counts]
+    workload.findings.pods = workload.tracker.pods
+    return workload.judge(seen, session)
 
 
-async def _play(load: Load, plan: Plan, tasks: Tasks) -> Row | None:
-    """The result of the plan's experiment."""
-    for work in (load.follow, load.read, load.list, *([load.watch] * plan.watchers)):
-        tasks.keep("stress", work)
-    await load.fill()
-    await _until_ready(load)
-    load.begin_steady_state()
-    tasks.keep("stress", load.churn)
-    if plan.experiment:
-        return await faults.run(plan.experiment)
-    await asyncio.sleep(plan.duration_s)
-    return None
+async def _play(
+    workload: Workload, informer: Informer, session: Session, tasks: Tasks, say: Say
+) -> None:
+    try:
+        await asyncio.wait_for(informer.synced(), REQUEST_S)
+        await workload.play(session, tasks, say)
+    except* (Aborted, ValueError, ApiError, ClientError, TimeoutError) as group:
+        error: BaseException = group
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        reason = str(error) or "the API server did not respond"
+        workload.findings.doubts.append(f"the run was aborted: {reason}")
 
 
-async def _await_account(client: Client) -> None:
-    """Pods need the one that controllers make."""
-    async with asyncio.timeout(SETTLE_S):
-        while await client.find("serviceaccounts", "default", NAMESPACE) is None:  # noqa: ASYNC110
-            await asyncio.sleep(LOOK_S)
-
-
-async def _until_ready(load: Load) -> None:
-    """The churn begins with all pods there, or after a minute without a new one."""
-    last, since_s = -1, time.monotonic()
-    while load.starting and time.monotonic() - since_s < SETTLE_S:
-        if load.starting != last:
-            last, since_s = load.starting, time.monotonic()
-        await asyncio.sleep(LOOK_S)
-
-
-async def _tell(load: Load, say: Callable[[str], None]) -> None:
+async def _report_progress(workload: Workload, session: Session, say: Say) -> None:
     while True:
-        before, received = len(load.calls), load.received_bytes
-        await asyncio.sleep(TELL_S)
-        asked = (len(load.calls) - before) / TELL_S
-        watched = (load.received_bytes - received) / TELL_S / 1e6
+        before, received = len(workload.calls), session.watched_bytes
+        await asyncio.sleep(PROGRESS_S)
+        calls, tracker = workload.calls, workload.tracker
+        watched = (session.watched_bytes - received) / PROGRESS_S / 1e6
         say(
-            f"{load.pods} pods, {load.starting} of them starting; {asked:.0f} requests/s, "
-            f"{watched:.1f} MB/s to watchers, {len(load.failed)} failed"
+            f"{tracker.started} pods started, {tracker.pending} starting; "
+            f"{(len(calls) - before) / PROGRESS_S:.0f} requests/s, "
+            f"{watched:.1f} MB/s to watchers, {len(verdict.failed(calls))} failed"
         )

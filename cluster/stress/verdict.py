@@ -1,90 +1,109 @@
-"""Judges a stress test by its profile. Pure.
-
-Latencies count in the steady state only, for which Kubernetes states its objectives.
-"""
+"""Turns the measurements of a stress test into objectives and a verdict. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
+from cluster.chaos.history import WRITES, Call
 from cluster.chaos.verdict import Observed, Row, decide, objective, percentile, timeline
-from cluster.stress.load import Load, Plan
-from cluster.stress.profile import POD_START, Profile
-
-VERBS = ("create", "delete", "get", "list")
-Took = dict[str, list[float]]
-"""Seconds, by verb and for POD_START."""
+from cluster.stress import pod_tracker
+from cluster.stress.pod_tracker import READY, PodTimes
+from cluster.stress.profile import POD_START, PODS, ObjectSet
 
 
-def judge(plan: Plan, profile: Profile, load: Load, seen: Observed) -> Row:
-    """As `chaos.verdict.judge`."""
-    took = _took(profile, load, seen.ended_s)
-    objectives = [*_latencies(profile, took), _failures(profile, load)]
-    broken = [reason for row, reason in objectives if not row["met"]]
+@dataclass
+class Findings:
+    """The observations of a run, other than its requests."""
+
+    objectives: list[Row] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)
+    """The reasons why the evidence is incomplete."""
+    warnings: list[str] = field(default_factory=list)
+    pods: Sequence[PodTimes] = ()
+    steady_s: float | None = None
+    """The time from which latencies count. None if the run did not get there."""
+
+
+def latencies(calls: Sequence[Call], verb: str, limit_s: float, ended_s: float) -> list[float]:
+    """Return the latencies of successful requests, and of all requests that are overdue."""
+    took = ((c, min(c.returned_s, ended_s) - c.invoked_s) for c in calls if c.verb == verb)
+    return [took_s for call, took_s in took if call.outcome == "ok" or took_s > limit_s]
+
+
+def p99(seconds: Sequence[float]) -> float | None:
+    return round(percentile(sorted(seconds), 99), 3) if seconds else None
+
+
+def set_objectives(
+    spec: ObjectSet, calls: Sequence[Call], found: Findings, ended_s: float
+) -> Iterator[Row]:
+    """Kubernetes states its objectives for the steady state, so the fill does not count."""
+    steady_s = ended_s if found.steady_s is None else found.steady_s
+    calls = [call for call in calls if call.invoked_s >= steady_s]
+    prefix = "" if spec.name == PODS else f"{spec.name}: "
+    for what, limit_s in spec.p99_s.items():
+        if what == POD_START:
+            pods = [p for p in _steady_pods(found) if p.group == spec.name]
+            seconds = pod_tracker.samples(pods, READY, limit_s, ended_s)
+            yield objective(f"{prefix}p99 pod startup latency", p99(seconds), limit_s)
+        else:
+            seconds = latencies(calls, what, limit_s, ended_s)
+            yield objective(f"{prefix}p99 {what} latency", p99(seconds), limit_s)
+
+
+def _steady_pods(found: Findings) -> list[PodTimes]:
+    """Return the pods of the steady state, and earlier ones that never became Ready."""
+    if (steady_s := found.steady_s) is None:
+        return []
+    return [p for p in found.pods if p.created_s >= steady_s or READY not in p.latencies_s]
+
+
+def failed(calls: Sequence[Call]) -> list[Call]:
+    return [call for call in calls if call.outcome in ("failed", "unknown")]
+
+
+def judge(seen: Observed, found: Findings, failed_percent: float) -> Row:
+    """Return a result in the form of `chaos.verdict.judge`."""
+    broken = [
+        f"{row['name']}: {row['measured']:g} s (limit: {row['limit']:g} s)"
+        for row in found.objectives
+        if row["met"] is False
+    ]
+    bad = failed(seen.calls)
+    percent = float(f"{100 * len(bad) / len(seen.calls):.3g}") if seen.calls else None
+    objectives = [*found.objectives, objective("failed requests", percent, failed_percent, "%")]
+    if objectives[-1]["met"] is False:
+        first = f"{bad[0].verb} {bad[0].name}: {bad[0].detail}"
+        broken.append(f"{len(bad)} of {len(seen.calls)} requests failed, first {first}")
+    doubts = [*seen.doubts(), *found.doubts]
+    if unmeasured := [row["name"] for row in objectives if row["met"] is None]:
+        doubts.append(f"objectives without a sample: {', '.join(unmeasured)}")
     return {
-        **decide(broken, [*_undecided(plan, load, seen)]),
-        "figures": _figures(load, seen, took),
-        "objectives": [row for row, _ in objectives],
-        "plan": {
-            "pods": plan.pods, "churnPerSecond": plan.churn_per_s, "watchers": plan.watchers,
-            "durationSeconds": plan.duration_s,
-        },
+        **decide([*found.failures, *broken], doubts),
+        "warnings": found.warnings,
+        "figures": _figures(seen, found),
+        "objectives": objectives,
         "faults": [], "leaders": [], "checks": [], "timeline": timeline(seen),
     }  # fmt: skip
 
 
-def _took(profile: Profile, load: Load, ended_s: float) -> Took:
-    """What never ended counts too, if it was waited for longer than its limit."""
-    if load.full_s is None:
-        return {what: [] for what in profile.p99_s}
-    overdue = [wait_s for wait_s in load.waits_s(ended_s) if wait_s > profile.p99_s[POD_START]]
-    took: Took = {verb: [] for verb in VERBS} | {POD_START: [*load.starts_s, *overdue]}
-    for call in load.calls:
-        took_s = min(call.returned_s, ended_s) - call.invoked_s
-        counts = call.outcome == "ok" or took_s > profile.p99_s[call.verb]
-        if counts and call.invoked_s >= load.full_s:
-            took[call.verb].append(took_s)
-    return took
+def _figures(seen: Observed, found: Findings) -> Row:
+    steady_s = seen.ended_s if found.steady_s is None else found.steady_s
+    calls = [call for call in seen.calls if call.invoked_s >= steady_s and call.outcome == "ok"]
 
+    def p99_of(*verbs: str) -> float | None:
+        return p99([call.returned_s - call.invoked_s for call in calls if call.verb in verbs])
 
-def _latencies(profile: Profile, took: Took) -> Iterator[tuple[Row, str]]:
-    """Objectives, each with the words that tell a miss."""
-    for what, seconds in took.items():
-        if (p99_s := _p99(seconds)) is not None:
-            name = "starts of pods" if what == POD_START else f"{what} requests"
-            limit_s = profile.p99_s[what]
-            miss = f"99 of 100 {name} took up to {p99_s:.2f} s; {limit_s:g} s are the objective"
-            yield objective(f"{name}, p99", p99_s, limit_s), miss
-
-
-def _failures(profile: Profile, load: Load) -> tuple[Row, str]:
-    failed = load.failed
-    percent = float(f"{100 * len(failed) / max(1, len(load.calls)):.3g}")
-    miss = f"{len(failed)} requests failed, the last one: {failed[-1].detail}" if failed else ""
-    return objective("failed requests", percent, profile.failed_percent, "%"), miss
-
-
-def _undecided(plan: Plan, load: Load, seen: Observed) -> Iterator[str]:
-    yield from seen.doubts()
-    if plan.churn_per_s and not load.starts_s:
-        yield "no pod was seen to start"
-
-
-def _figures(load: Load, seen: Observed, took: Took) -> Row:
-    seconds = max(seen.ended_s - seen.begun_s, 0.1)
+    starts_s = [pod.latencies_s[READY] for pod in _steady_pods(found) if READY in pod.latencies_s]
     return {
-        "seconds": round(seconds, 1),
-        "requests": len(load.calls),
-        "failedRequests": len(load.failed),
-        "secondsUntilFull": round(load.full_s - seen.begun_s, 1) if load.full_s else None,
-        "podsStarted": load.started,
-        "podStartP99Seconds": _p99(took[POD_START]),
-        "writeP99Seconds": _p99([*took["create"], *took["delete"]]),
-        "readP99Seconds": _p99(took["get"]),
-        "listP99Seconds": _p99(took["list"]),
-        "watchedMegabytesPerSecond": round(load.received_bytes / seconds / 1e6, 2),
+        "seconds": round(max(seen.ended_s - seen.begun_s, 0.1), 1),
+        "requests": len(seen.calls),
+        "failedRequests": len(failed(seen.calls)),
+        "podsStarted": sum(READY in pod.latencies_s for pod in found.pods),
+        "podStartP99Seconds": p99(starts_s),
+        "writeP99Seconds": p99_of(*WRITES),
+        "readP99Seconds": p99_of("get"),
+        "listP99Seconds": p99_of("list"),
     }
-
-
-def _p99(seconds: Sequence[float]) -> float | None:
-    return round(percentile(sorted(seconds), 99), 3) if seconds else None

@@ -1,0 +1,1 @@
+"""Runs the configuration files of kube-burner: `config` reads them, and `jobs` executes them."""

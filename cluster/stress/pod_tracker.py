@@ -1,0 +1,89 @@
+"""Measures how long the pods of a run take to reach each of their conditions."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+from cluster.stress import readiness
+
+READY, STARTED = "Ready", "ContainersStarted"
+CONDITIONS = (
+    "PodScheduled", "Initialized", "PodReadyToStartContainers", STARTED, "ContainersReady", READY,
+)  # fmt: skip
+
+
+@dataclass
+class PodTimes:
+    """Times are seconds of the monotonic clock."""
+
+    group: str
+    created_s: float
+    latencies_s: dict[str, float] = field(default_factory=dict)
+    deleted_s: float | None = None
+
+
+def samples(pods: Iterable[PodTimes], condition: str, limit_s: float, now_s: float) -> list[float]:
+    """Return the latencies. A pod that is overdue counts with the time that it has waited."""
+    found = []
+    for pod in pods:
+        if condition in pod.latencies_s:
+            found.append(pod.latencies_s[condition])
+        elif (waited_s := (pod.deleted_s or now_s) - pod.created_s) > limit_s:
+            found.append(waited_s)
+    return found
+
+
+class PodTracker:
+    """`on_event` is the handler of a pod informer. `group_of` assigns a new pod to a group."""
+
+    def __init__(self, group_of: Callable[[Object], str]) -> None:
+        self._group_of = group_of
+        self.pods: list[PodTimes] = []
+        self.starting: dict[str, PodTimes] = {}
+        """The pods that exist and have not been Ready yet, by namespace and name."""
+        self._requested_s: dict[str, float] = {}
+
+    @property
+    def started(self) -> int:
+        return sum(READY in pod.latencies_s for pod in self.pods)
+
+    @property
+    def pending(self) -> int:
+        """Return the number of pods that are starting, or that the watch has yet to report."""
+        return len(self.starting) + len(self._requested_s)
+
+    def requested(self, key: str) -> None:
+        """Measure from now, for a pod that the run creates itself."""
+        self._requested_s[key] = time.monotonic()
+
+    def refused(self, key: str) -> None:
+        self._requested_s.pop(key, None)
+
+    def on_event(self, kind: str, old: Object | None, new: Object | None) -> None:
+        now_s, key = time.monotonic(), meta.key(new or old or {})
+        if new and kind == "add":
+            # A late watch must not shorten the latency. The timestamp is truncated to seconds.
+            late_s = time.time() - meta.parse_time(new["metadata"]["creationTimestamp"]) - 1
+            created_s = self._requested_s.pop(key, now_s - max(0.0, late_s))
+            self.starting[key] = PodTimes(self._group_of(new), created_s)
+            self.pods.append(self.starting[key])
+        if (times := self.starting.get(key)) is None:
+            return
+        for condition in _reached(new) if new else ():
+            times.latencies_s.setdefault(condition, now_s - times.created_s)
+        if not new:
+            times.deleted_s = now_s
+        if not new or READY in times.latencies_s:
+            del self.starting[key]
+
+
+def _reached(pod: Object) -> Iterable[str]:
+    if readiness.pod(pod):
+        return CONDITIONS
+    statuses = (pod.get("status") or {}).get("containerStatuses") or [{}]
+    started = [STARTED] * all("running" in (each.get("state") or {}) for each in statuses)
+    return [*started, *(name for name in CONDITIONS if meta.condition_is(pod, name))]

@@ -1,0 +1,47 @@
+"""Decides whether an object is ready. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+
+Test = Callable[[Object], bool]
+
+
+def _status(obj: Object) -> Object:
+    return obj.get("status") or {}
+
+
+def _all_ready(obj: Object, desired: int, ready: str, updated: str = "") -> bool:
+    status = _status(obj)
+    is_current = status.get("observedGeneration", 0) >= obj["metadata"].get("generation", 0)
+    return is_current and all(status.get(key, 0) == desired for key in (ready, updated or ready))
+
+
+def _replicas(obj: Object) -> bool:
+    return _all_ready(obj, obj["spec"].get("replicas", 1), "readyReplicas")
+
+
+def _deployment(obj: Object) -> bool:
+    return _all_ready(obj, obj["spec"].get("replicas", 1), "readyReplicas", "updatedReplicas")
+
+
+def pod(obj: Object) -> bool:
+    return meta.condition_is(obj, "Ready") or _status(obj).get("phase") == "Succeeded"
+
+
+TESTS: Mapping[str, Test] = {
+    "Pod": pod,
+    "ReplicationController": _replicas,
+    "PersistentVolumeClaim": lambda obj: _status(obj).get("phase") == "Bound",
+    "Deployment.apps": _deployment,
+    "ReplicaSet.apps": _replicas,
+    "StatefulSet.apps": _replicas,
+    "DaemonSet.apps": lambda obj: _all_ready(
+        obj, _status(obj).get("desiredNumberScheduled", 0), "numberReady"
+    ),
+    "Job.batch": lambda obj: meta.condition_is(obj, "Complete"),
+}
+"""By kind and group. An object of any other kind is ready once it exists."""

@@ -1,0 +1,3 @@
+metadata:
+  annotations:
+    example.com/round: "{{ .Iteration }}"
