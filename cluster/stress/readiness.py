@@ -14,10 +14,10 @@ def _status(obj: Object) -> Object:
     return obj.get("status") or {}
 
 
-def _all_ready(obj: Object, desired: int, ready: str, updated: str = "") -> bool:
+def _all_ready(obj: Object, desired: int, *counters: str) -> bool:
     status = _status(obj)
     is_current = status.get("observedGeneration", 0) >= obj["metadata"].get("generation", 0)
-    return is_current and all(status.get(key, 0) == desired for key in (ready, updated or ready))
+    return is_current and all(status.get(key, 0) == desired for key in counters)
 
 
 def _replicas(obj: Object) -> bool:
@@ -25,7 +25,9 @@ def _replicas(obj: Object) -> bool:
 
 
 def _deployment(obj: Object) -> bool:
-    return _all_ready(obj, obj["spec"].get("replicas", 1), "readyReplicas", "updatedReplicas")
+    """During a rollout, the ready pods may all be old ones; `replicas` counts both."""
+    counters = "replicas", "readyReplicas", "updatedReplicas"
+    return _all_ready(obj, obj["spec"].get("replicas", 1), *counters)
 
 
 def pod(obj: Object) -> bool:

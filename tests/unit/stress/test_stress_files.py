@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.stress import manifests, profile
+from cluster.stress import manifests, profile, readiness
 from cluster.stress.burner import config
 from cluster.stress.cleanup import Journal
 from cluster.stress.templates import Template, TemplateError, rendering
@@ -126,6 +126,14 @@ def test_nested_pod_templates_are_labelled_and_placed_on_simulated_nodes() -> No
     manifests.prepare({"spec": {"jobTemplate": {"spec": {"template": pod}}}}, {"run": "1"})
     assert pod["metadata"]["labels"] == {"run": "1"}
     assert pod["spec"]["nodeSelector"] == {"a": "b", manifests.NODE_LABEL: "true"}
+
+
+def test_a_deployment_is_not_ready_while_only_its_old_pod_is() -> None:
+    status = {"replicas": 2, "readyReplicas": 1, "updatedReplicas": 1}
+    stuck = {"metadata": {}, "spec": {"replicas": 1}, "status": status}
+    is_ready = readiness.TESTS["Deployment.apps"]
+    assert not is_ready(stuck)
+    assert is_ready(stuck | {"status": status | {"replicas": 1}})
 
 
 def test_only_one_run_holds_the_journal_and_the_next_one_finds_its_id(tmp_path: Path) -> None:
