@@ -67,7 +67,8 @@ def validated(given: Object) -> Object:
     """Return a copy of an object with its defaults. Raises ValueError."""
     kind = given.get("kind")
     if not isinstance(kind, str) or kind not in FIELDS:
-        raise FieldError("kind", f"the kind {kind} is not supported; use {', '.join(FIELDS)}")
+        problem = f"the kind {kind} is not supported" if kind else "the kind is missing"
+        raise FieldError("kind", f"{problem}; use {', '.join(FIELDS)}")
     return _documents(kind).read(given)
 
 

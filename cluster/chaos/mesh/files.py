@@ -17,8 +17,8 @@ def documents(data: bytes, path: str) -> list[bytes]:
     """
     if not any(map(translation.is_mesh, config_files.parse_all(data, path))):
         return []
-    found, lines = [], 0
-    for part in re.split(r"(?m)^(?=---(?:\s|$))", config_files.text(data, path)):
+    found, lines, text = [], 0, re.sub(r"\r\n?", "\n", config_files.text(data, path))
+    for part in re.split(r"(?m)^(?=---(?:\s|$))", text):
         document = ("\n" * lines + part).encode()
         if not re.search(r"(?m)^%YAML ", part) and config_files.parse_all(document, path):
             found.append(document)

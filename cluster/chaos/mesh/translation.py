@@ -48,23 +48,23 @@ def is_paused(obj: Object) -> bool:
 
 
 def translate(
-    objects: Sequence[Any], now_s: float, duration_s: float | None = None, open_s: float = DEFAULT_S
+    objects: Sequence[Any], now_s: float, duration_s: float | None = None, limit_s: float = math.inf
 ) -> Translation:
     """Return an Experiment in which all objects start together. Raises ValueError.
 
-    `duration_s` replaces the objects' durations, and cuts Workflows short. Without it, a step that
-    has no end lasts for `open_s`. `now_s` is the Unix time, for cron expressions.
+    `duration_s` replaces the objects' durations, and cuts Workflows short. `limit_s` only cuts.
+    Without either, an endless step lasts for DEFAULT_S. `now_s` is the Unix time, for cron.
     """
     faults: list[Object] = []
-    checks, warnings, titles, end_s = [], [], [], 1.0
+    checks, warnings, titles, end_s = [], [], [], 0.0
     for number, given in enumerate(objects):
         title = _title(given, number)
         try:
             obj = _validated(given)
-            timeline = Timeline(meta.namespace(obj) or "default", now_s, open_s)
+            timeline = Timeline(meta.namespace(obj) or "default", now_s, DEFAULT_S)
             spec = obj["spec"] | ({"duration": ""} if duration_s else {})
             step = Step(obj["kind"], spec, _name(obj), aborts=len(objects) == 1)
-            until_s = timeline.add(step, 0.0, duration_s or math.inf)
+            until_s = timeline.add(step, 0.0, duration_s or limit_s)
         except ValueError as error:
             raise ObjectError(number, getattr(error, "field", ""), f"{title}: {error}") from None
         if is_paused(obj):
@@ -74,11 +74,12 @@ def translate(
         checks += timeline.checks
         warnings += [f"{title}: {text}" for text in timeline.warnings]
         titles.append(title)
-        end_s = max(end_s, until_s, duration_s or 0.0)
+        if obj["kind"] != "StatusCheck" or "for" in timeline.checks[0]:
+            end_s = max(end_s, until_s, duration_s or 0.0, 1.0)
     if not faults and not checks:
         raise ValueError("; ".join(["there is no fault or check to run", *warnings]))
     spec = {
-        "description": f"Chaos Mesh: {', '.join(titles)}", "duration": values.duration(end_s),
+        "description": f"Chaos Mesh: {', '.join(titles)}", "duration": values.duration(end_s or DEFAULT_S),
         "load": {"clients": 0}, "faults": faults, "checks": checks,
     }  # fmt: skip
     head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}

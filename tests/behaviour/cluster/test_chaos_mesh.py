@@ -22,6 +22,8 @@ def controller(cluster: Cluster) -> Iterator[None]:
         name for name in cluster.out("get", "crd", "-o", "name").split() if "chaos" in name
     ]
     cluster.kubectl("delete", *definitions, "--wait=false")
+    for kind in ("mutatingadmissionpolicy", "validatingadmissionpolicy"):
+        cluster.kubectl("delete", f"{kind}binding,{kind}", "chaos-mesh.chaos.raykube.dev")
 
 
 class Shop:

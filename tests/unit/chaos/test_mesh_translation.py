@@ -203,6 +203,8 @@ def test_the_objects_of_a_file_form_one_experiment(tmp_path: Path) -> None:
     file.write_text(text := yaml.safe_dump_all(objects))
     found = experiment_files.read(file, "9s")
     assert (starts(found), [check.name for check in found.checks]) == ([(0, "down", 9)], ["up"])
+    objects[0]["spec"]["duration"] = "20s"
+    assert translation.translate(objects, MIDNIGHT_S).experiment.duration_s == 20
     file.write_text(f"{text}---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: web}}\n")
     line = text.count("\n") + 2
     with pytest.raises(CommandError, match=f"chaos.yaml:{line}: Deployment web: .*kubectl apply"):
