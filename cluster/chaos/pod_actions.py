@@ -103,7 +103,7 @@ class PodActions:
         self._injector.hit(*pods)
 
     async def _inject_links(self, pods: Pods) -> None:
-        peers = await self._peers()
+        peers = await self._peers(pods)
         by_node: dict[str, dict[str, Object]] = {}
         for name, pod in pods.items():
             by_node.setdefault(self._node(name, pod), {})[name] = pod
@@ -112,10 +112,13 @@ class PodActions:
             await self._injector.inject(node, "pod-links", node, pods=addresses, peers=peers)
             self._injector.hit(*there)
 
-    async def _peers(self) -> list[str]:
+    async def _peers(self, pods: Pods) -> list[str]:
         if (to := self._fault.to) is None:
             return []
         found = _with_own_network(await self._selection.pods(to)) if to.of_pods else {}
+        if len(pods) == 1:  # A pod has no link to itself, so it would be a useless choice.
+            own = _addresses(pods.values())
+            found = {name: pod for name, pod in found.items() if _addresses([pod]) != own} or found
         chosen = targets.choose([*found], to, self._randomness)
         if to.of_pods and not chosen:
             raise NoTarget("its `to` matches no pod with a network of its own")
