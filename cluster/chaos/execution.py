@@ -62,7 +62,7 @@ async def perform(
             _record(run, verdict.unjudged(reason))
             raise
         for name in sorted(others | {each.name for each in runs.started_after(run)}):
-            found["warnings"].append(f"the run {name} overlapped with this run")
+            found["warnings"] = [*found["warnings"], f"the run {name} overlapped with this run"]
         return _record(run, found)
 
 

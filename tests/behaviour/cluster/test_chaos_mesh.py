@@ -90,7 +90,10 @@ def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> Non
     shop.wait("condition=AllRecovered", "podchaos/a")
     shop.wait("condition=Ready", "pod/a", "pod/b")
     shop.wait("jsonpath={.status.verdict}=Passed", "podchaos/a")
-    assert shop.status("podchaos/a")["experiment"]["desiredPhase"] == "Stop"
+    status = shop.status("podchaos/a")
+    holding = {each["type"] for each in status["conditions"] if each["status"] == "True"}
+    assert holding == {"Selected", "AllRecovered", "Paused"}
+    assert status["experiment"]["desiredPhase"] == "Stop"
     assert not shop.kubectl("get", "podchaos/a", "-o", "jsonpath={.metadata.finalizers}")
     shop.kubectl("delete", "podchaos", "--all", timeout())
 
