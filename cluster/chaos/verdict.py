@@ -70,6 +70,8 @@ def judge(experiment: Experiment, seen: Observed) -> Row:
     calls = [call.since(seen.begun_s) for call in seen.calls]
     wrong = wrong_answers(calls, seen.writes, seen.watched) if seen.writes is not None else []
     figures = _figures(seen)
+    if not experiment.load.clients:  # Without requests, the whole run would count as an outage.
+        figures |= dict.fromkeys(("longestOutageSeconds", "longestWriteOutageSeconds"))
     objectives = [*_objectives(experiment, seen, figures)]
     if seen.not_started:
         decision = decide([], [f"no fault was injected: {each}" for each in seen.not_started])
