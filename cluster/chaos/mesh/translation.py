@@ -79,8 +79,8 @@ def translate(
     if not faults and not checks:
         raise ValueError("; ".join(["there is no fault or check to run", *warnings]))
     spec = {
-        "description": f"Chaos Mesh: {', '.join(titles)}", "duration": values.duration(end_s or DEFAULT_S),
-        "load": {"clients": 0}, "faults": faults, "checks": checks,
+        "description": f"Chaos Mesh: {', '.join(titles)}", "load": {"clients": 0},
+        "duration": values.duration(end_s or DEFAULT_S), "faults": faults, "checks": checks,
     }  # fmt: skip
     head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
     document = head | {"metadata": {"name": _name(objects[0])}, "spec": spec}
