@@ -110,10 +110,17 @@ def _pause(injection: Injection) -> Undo:
     return undo
 
 
-def resume(pid: int) -> None:
-    """Continue a paused component. It cannot do that itself, so this runs in another process."""
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGCONT)
+def resume(pid: int) -> bool:
+    """Continue a paused component on this host, and return whether it was paused."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            name, _, fields = file.read().rpartition(b")")
+        is_paused = b"(ray::" in name and fields.split()[0] == b"T"
+        if is_paused:
+            os.kill(pid, signal.SIGCONT)
+    except OSError:
+        return False
+    return is_paused
 
 
 def _cpu(injection: Injection) -> Undo:

@@ -78,7 +78,11 @@ class RunningComponents:
 
     async def resume(self, name: str) -> None:
         """Continue a component if it is paused."""
-        if pid := self.picture().get(name, {}).get("pid"):
+        entry = self.picture().get(name, {})
+        if not (pid := entry.get("pid")):
+            return
+        # A call on the component's host must first start a Ray worker, which takes seconds.
+        if not (is_this_host(entry["host"]) and process_faults.resume(pid)):
             function = f"{process_faults.__name__}:{process_faults.resume.__name__}"
             await self._ask(
                 {"verb": "call", "name": name, "function": function, "arguments": [pid]}
