@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import errno
 import logging
 import platform
@@ -66,19 +67,21 @@ from cluster.machinery.builtin import table
 from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import definition
 from cluster.machinery.release import GIT_VERSION, MAJOR, MINOR
+from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
-from cluster.storage import cache, compactor, encryption
+from cluster.storage import cache, compactor, encryption, views
 from cluster.storage.cache import ResourceCache
 from cluster.storage.claim_repair import ClaimRepair
 from cluster.storage.claims import Allocator
 from cluster.storage.event_leases import SharedLeases
-from cluster.storage.feed import Feed
+from cluster.storage.feed import Feed, Progress
 from cluster.storage.generated_names import name_suffix
 from cluster.storage.listing import Lister
 from cluster.storage.namespace_guard import NamespaceGuard
 from cluster.storage.quota_devices import QuotaDevices
 from cluster.storage.quotas import Quotas
 from cluster.storage.registry import Environment, Registry
+from cluster.storage.version_feed import VersionFeed
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError
 from raftstore.types import Store
@@ -101,6 +104,7 @@ class ApiServer:
         self._client: StoreClient | None = None
         self._listener: HttpListener | None = None
         self._feed: Feed | None = None
+        self._views: dict[Resource, VersionFeed] = {}
         self._auditor: Auditor | None = None
         self._membership: Membership | None = None
         self._tasks = Tasks()
@@ -195,9 +199,16 @@ class ApiServer:
     def _compose(self, store: Store) -> None:
         seams, settings = self._seams, self._settings
         builtin = table.served(settings.runtime_config)
-        own = {r: ResourceCache(r, table.strategy(r).fields) for r in builtin}
-        caches = cache.by_prefix(own)
+        deferred = views.deferred(builtin)
+        own = {
+            r: ResourceCache(r, table.strategy(r).fields, converted=r in deferred) for r in builtin
+        }
+        caches = cache.by_prefix({r: each for r, each in own.items() if r not in deferred})
         self._feed = Feed(store, seams, caches)
+        for resource, view in deferred.items():
+            read = partial(self._feed.read, prefix := keys.prefix(resource))
+            self._views[resource] = VersionFeed(self._feed, own[resource], view, seams, read)
+            caches[prefix].mirrors.append(self._views[resource])
         self._allocator = Allocator(
             store, settings.service_cidr, seams.randomness, self._service_cidrs
         )
@@ -221,10 +232,13 @@ class ApiServer:
         self._catalogue = Catalogue()
         self._served = self._catalogue.served
         for resource in builtin:
-            registry = Registry(resource, table.strategy(resource), own[resource], env)
-            lister = Lister(store, self._feed, own[resource])
+            progress: Progress = self._views.get(resource, self._feed)
+            form = deferred.get(resource)
+            its_env = dataclasses.replace(env, feed=progress) if form else env
+            registry = Registry(resource, table.strategy(resource), own[resource], its_env, form)
+            lister = Lister(store, progress, own[resource], form)
             warning = table.KINDS[f"{resource.api_version}/{resource.plural}"].warning
-            served = ServedResource(resource, registry, lister, self._feed, warning=warning)
+            served = ServedResource(resource, registry, lister, progress, warning=warning)
             self._catalogue.put(f"{resource.api_version}/{resource.plural}", [served])
         self._compose_definitions(store, env)
         assert self._feed is not None
@@ -268,13 +282,13 @@ class ApiServer:
             checks["informer-sync"], checks["bootstrap"], checks["autoregister"]
         )
         health_pages = health.HealthPages(alive, checks)
-        keys = openid.OpenIdPages(secured.issuer, settings.address)
+        openid_pages = openid.OpenIdPages(secured.issuer, settings.address)
         pages = [
             health_pages.answer,
             self._page,
             self._discovery.answer,
             openapi.answer,
-            keys.answer,
+            openid_pages.answer,
             ZPages("kube-apiserver", asdict(settings), OWN_PATHS, seams.clock.wall).answer,
         ]
         questions = (secured.reviews, statuses)
@@ -499,6 +513,8 @@ class ApiServer:
                 client.close()
         if self._feed is not None:
             await self._feed.stop()
+        for view in self._views.values():
+            await view.stop()
         if self._client is not None:
             await self._client.stop()
         if self._encrypted is not None:

@@ -14,7 +14,9 @@ from cluster.machinery import keys, status
 from cluster.machinery.resources import Resource
 from cluster.storage import views
 from cluster.storage.entry import Change, Entry, FieldsOf, read
+from cluster.storage.feed import Follower
 from cluster.storage.selection import Selection
+from cluster.storage.stored_form import AS_SERVED
 from cluster.storage.watcher import Batch, Deliver, Watcher, pieces
 
 WINDOW_CHANGES = 4096
@@ -25,17 +27,25 @@ LAST = "\U0010ffff"
 class ResourceCache:
     """Fed by `feed.Feed`; read synchronously, so every answer is of one revision.
 
-    `mirrors`: caches of the same objects in other versions, fed along with this one.
+    `mirrors`: caches or feeds of the same objects in other versions, fed along with this one.
     `floor`: watches may start at this revision or later. Changes have sequence numbers, counted
     since the start of this server: `first_sequence` is the oldest that the window still holds.
     `generation` counts how often the cache was loaded as a whole.
     """
 
-    def __init__(self, resource: Resource, fields_of: FieldsOf, window: int = WINDOW_CHANGES):
+    def __init__(
+        self,
+        resource: Resource,
+        fields_of: FieldsOf,
+        window: int = WINDOW_CHANGES,
+        *,
+        converted: bool = False,
+    ):
+        """`converted`: the cache is fed objects that are already in its version."""
         self.resource = resource
         self._fields_of = fields_of
-        self.form = views.of(resource)
-        self.mirrors: list[ResourceCache] = []
+        self.form = AS_SERVED if converted else views.of(resource)
+        self.mirrors: list[Follower] = []
         self._entries: Any = SortedDict()
         self._window: deque[Change] = deque()
         self._window_size = window

@@ -1,4 +1,4 @@
-"""Feeds the cache of one version of a custom resource with objects stored in another version.
+"""Feeds the cache of one version of a resource with objects stored in another version.
 
 Most objects need no call: those stored in this version, and all where the definition converts
 by changing the apiVersion only. The rest wait, in order, for the conversion webhook; readers of

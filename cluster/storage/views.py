@@ -1,12 +1,12 @@
-"""Built-in resources that show objects of another version than the store holds (pure)."""
+"""Built-in resources that show objects of another version than the store holds."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from cluster.machinery import conversion, keys
 from cluster.machinery.resources import Resource
-from cluster.storage import encoding
+from cluster.storage import encoding, offload
 from cluster.storage.stored_form import AS_SERVED, StoredForm
 
 
@@ -16,14 +16,40 @@ class View(StoredForm):
     def __init__(self, shown: str, stored: str) -> None:
         self._shown, self._stored = shown, stored
 
-    def load_now(self, stored: bytes) -> bytes:
-        return encoding.encode(conversion.convert(encoding.decode(stored), self._shown))
+    def load_now(self, stored: bytes) -> bytes | None:
+        return _convert(stored, self._shown)
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
-        return [self.load_now(each) for each in stored]
+        large = any(map(offload.is_large, stored))
+        return await offload.compute_if(large, lambda: [_convert(s, self._shown) for s in stored])
 
     async def dump(self, data: bytes) -> bytes:
-        return encoding.encode(conversion.convert(encoding.decode(data), self._stored))
+        return await offload.compute(_convert, data, self._stored)
+
+
+class DeferredView(View):
+    """Leaves large objects to a worker thread, so its cache must be fed by a `VersionFeed`."""
+
+    def load_now(self, stored: bytes) -> bytes | None:
+        return None if offload.is_large(stored) else super().load_now(stored)
+
+
+def _convert(data: bytes, api_version: str) -> bytes:
+    return encoding.encode(conversion.convert(encoding.decode(data), api_version))
+
+
+def deferred(resources: Collection[Resource]) -> dict[Resource, DeferredView]:
+    """Return the views whose caches may lag behind the cache of the stored version.
+
+    Admission reads its policies from the cache without waiting, so their views never lag.
+    """
+    return {
+        resource: DeferredView(resource.api_version, stored.api_version)
+        for resource in resources
+        if (stored := keys.stored_as(resource)) != resource
+        and stored in resources
+        and resource.group != "admissionregistration.k8s.io"
+    }
 
 
 def of(resource: Resource) -> StoredForm:

@@ -258,6 +258,20 @@ def test_large_roles_and_bindings_grant_and_revoke_permissions(api: RunningApi) 
     assert allowed() == [False, False]
 
 
+def test_a_large_object_is_readable_at_once_in_its_other_version(api: RunningApi) -> None:
+    path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers"
+    target = {"type": "Utilization", "averageUtilization": 7}
+    metrics = [{"type": "Resource", "resource": {"name": "m", "target": target}}] * 2000
+    scaled = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}
+    spec = {"scaleTargetRef": scaled, "maxReplicas": 3, "metrics": metrics}
+    large = {"metadata": {"name": "large"}, "spec": spec}
+    assert api.json("POST", path.format("v2"), large)[0] == 201
+    [old] = api.json("GET", path.format("v1"))[1]["items"]
+    assert (old["spec"]["maxReplicas"], "metrics" in old["spec"]) == (3, False)
+    assert api.json("DELETE", path.format("v1") + "/large")[0] == 200
+    assert api.json("GET", path.format("v1"))[1]["items"] == []
+
+
 def test_a_reader_does_not_wait_for_the_defaulting_of_another_namespace() -> None:
     class BlockedForm(StoredForm):
         def load_now(self, stored: bytes) -> None:
