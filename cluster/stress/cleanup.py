@@ -72,7 +72,7 @@ async def remove(client: Client, selector: str) -> list[str]:
 
 async def _remove_all(client: Client, selector: str, kinds: Sequence[Resource]) -> list[str]:
     """Give up after PATIENCE_S without progress."""
-    fewest, progress_s = float("inf"), time.monotonic()
+    fewest, fewest_pods, progress_s = float("inf"), float("inf"), time.monotonic()
     while True:
         left, problems = {}, []
         for kind in kinds:
@@ -85,6 +85,12 @@ async def _remove_all(client: Client, selector: str, kinds: Sequence[Resource]) 
                 problems.append(f"failed to delete the run's {kind.group_resource}: {error}")
         if sum(left.values()) < fewest:
             fewest, progress_s = sum(left.values()), time.monotonic()
+        if left and time.monotonic() - progress_s > PATIENCE_S:
+            # One namespace with thousands of pods can take longer than that to empty.
+            with contextlib.suppress(ApiError, ClientError):
+                pods = await client.list("pods", label_selector=selector, metadata_only=True)
+                if 0 < len(pods["items"]) < fewest_pods:
+                    fewest_pods, progress_s = len(pods["items"]), time.monotonic()
         if not left or time.monotonic() - progress_s > PATIENCE_S:
             return [f"{problem}; the next run tries again" for problem in problems]
         kinds = [*left]

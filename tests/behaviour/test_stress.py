@@ -13,7 +13,7 @@ import yaml
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
-from cluster.stress import profile, runner, steady
+from cluster.stress import cleanup, profile, runner, steady
 from cluster.stress.burner import config
 from cluster.stress.burner.jobs import Jobs
 from cluster.stress.cleanup import Journal
@@ -77,7 +77,8 @@ class Runs:
             finally:
                 await client.close()
 
-        assert asyncio.run(remove()) == []
+        problems = asyncio.run(remove())
+        assert not problems, problems
         for kind in ("namespaces", "customresourcedefinitions"):
             assert self._kube.list(kind, "", RUN_LABEL) == []
 
@@ -182,6 +183,19 @@ def test_existing_namespaces_and_objects_are_left_alone(runs: Runs, kube: Cluste
     assert any("already exists" in reason for reason in result["reasons"])
     for kind in kinds:
         assert "deletionTimestamp" not in kube.get(kind, runs.namespace)["metadata"]
+
+
+@pytest.mark.more
+def test_a_run_whose_objects_stay_is_reported_and_cleaned_up_later(
+    runs: Runs, kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "map.yaml").write_text(MAP.replace("{name", "{finalizers: [a.example/b], name"))
+    runs.jobs({"objects": [{"objectTemplate": "map.yaml"}]})
+    with monkeypatch.context() as patch:
+        patch.setattr(cleanup, "PATIENCE_S", 0.5)
+        with pytest.raises(AssertionError, match=f"Namespace {runs.namespace} .* not gone yet"):
+            runs.clean()
+    kube.patch("configmap", "m-0-1", {"metadata": {"finalizers": None}}, runs.namespace)
 
 
 def test_a_selector_or_threshold_that_matches_nothing_is_undecided(runs: Runs) -> None:
