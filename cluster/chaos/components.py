@@ -104,11 +104,23 @@ class RunningComponents:
             "settings": dict(injection.settings), "for_s": injection.for_s,
             "dry_run": injection.dry_run,
         }  # fmt: skip
+        if injection.dry_run:
+            await self._verify_release(name)
         is_poll = injection.fault == EVIDENCE
         evidence: dict[str, Evidence] | None = await self._ask(
             request, EVIDENCE_TIMEOUT_S if is_poll else REQUEST_TIMEOUT_S
         )
         return evidence or {}
+
+    async def _verify_release(self, name: str) -> None:
+        """Older releases know no evidence, and would take a dry run for a real injection."""
+        request = {"verb": "inject", "name": name, "fault": EVIDENCE, "settings": {}, "for_s": 0}
+        try:
+            await self._ask(request | {"id": "/"})
+        except ActorError as error:
+            if f"no fault named {EVIDENCE!r}" in str(error) or "TypeError" in str(error):
+                raise ActorError(f"{name} runs an older release; run `raykube upgrade`") from None
+            raise
 
     async def break_links(
         self, name: str, others: Sequence[str], injection: Injection, *, one_way: bool

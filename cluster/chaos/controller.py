@@ -23,7 +23,7 @@ from cluster.compose.adding import EXPERIMENT_CONTROLLER as NAME
 from cluster.compose.adding import experiment_controller
 from cluster.machinery.status import ApiError
 
-__all__ = ["NAME", "ExperimentController", "serve", "start", "state"]
+__all__ = ["NAME", "SERVING", "ExperimentController", "serve", "start", "state"]
 
 log = logging.getLogger(__name__)
 

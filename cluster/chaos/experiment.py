@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from importlib import resources
 from typing import Any
@@ -138,7 +138,7 @@ class Experiment:
     stop_after_outage_s: float | None
     until_stopped: bool = False
     judged_namespaces: frozenset[str] | None = None
-    """The namespaces whose workloads must recover. None for all."""
+    """The namespaces whose workloads are checked, besides that of the load. None for all."""
 
     @property
     def namespaces(self) -> set[str]:
@@ -172,6 +172,10 @@ def read(given: Object, directory: str | None = None) -> Experiment:
     for fault in experiment.faults:
         if _times(fault, experiment.duration_s) > MOST_TIMES:
             raise ValueError(f"{fault.place}.every: a fault may start at most {MOST_TIMES} times")
+    selectors = [fault.target.pods for fault in experiment.faults]
+    if selectors and all(pods and pods.namespaces for pods in selectors):
+        # Faults in some pods cannot be blamed for what happens in other users' namespaces.
+        return replace(experiment, judged_namespaces=frozenset(experiment.namespaces))
     return experiment
 
 

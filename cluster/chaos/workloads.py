@@ -40,7 +40,8 @@ class WorkloadChecks:
     def __init__(
         self, client: StoreClient, load_namespace: str = "", judged: Collection[str] | None = None
     ) -> None:
-        self._client, self._judged = client, judged
+        self._client = client
+        self._judged = None if judged is None else {*judged, load_namespace}
         self._followed = Followed(client, ROOT, self._note)
         self._history = History(blamed=_Anyone())
         self._checks = Workloads(self._history, removed=_Anyone())
@@ -75,15 +76,20 @@ class WorkloadChecks:
         events = [event for event in batch.events if _is_checked(event.kv)]
         for revision, together in groupby(events, lambda event: event.kv.mod_revision):
             for change in self._history.changes(revision, list(together), time.monotonic()):
-                self.broken += list(self._checks.check(change))[: BROKEN_MAX - len(self.broken)]
+                violations = [*self._checks.check(change)]
+                if self._is_judged(change.key):
+                    self.broken += violations[: BROKEN_MAX - len(self.broken)]
                 self.lives.note(change, self._history)
 
     def unsettled(self) -> Iterator[str]:
         """What is not as it was asked for, and was so when the experiment began."""
         for key, problem in quiet.problems(self._history):
-            is_judged = self._judged is None or key.split("/")[-2] in self._judged
-            if is_judged and key not in self._unsettled_before and not key.startswith(ENDLESS):
+            is_new = key not in self._unsettled_before
+            if is_new and self._is_judged(key) and not key.startswith(ENDLESS):
                 yield f"{key}: {problem}"
+
+    def _is_judged(self, key: str) -> bool:
+        return self._judged is None or key.split("/")[-2] in self._judged
 
     def unready(self, uids: Collection[str]) -> Iterator[str]:
         """Describe those of the pods that have no controller and are no longer ready."""

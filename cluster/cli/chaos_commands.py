@@ -277,6 +277,8 @@ def _result(name: str, run: str) -> Row:
 def serve(name: str) -> None:
     """Run applied experiments until interrupted. The cluster's own controller waits meanwhile."""
     cluster = _running(name)
+    if runs.is_locked(runs.directory(cluster.folder) / controller.SERVING):
+        raise CommandError(f"`raykube chaos serve` is already running for {name}")
     click.echo("waiting for experiments: kubectl apply -f EXPERIMENT.yaml", err=True)
     with contextlib.suppress(KeyboardInterrupt):
         _until_stopped(controller.serve(cluster.folder, partial(click.echo, err=True)))

@@ -64,7 +64,7 @@ spec:
 
 @pytest.mark.more
 @pytest.mark.timeout(900)
-def test_experiments_unplug_and_switch_off_another_host_and_it_returns(tmp_path: Path) -> None:
+def test_experiments_break_another_host_and_rays_head_and_both_return(tmp_path: Path) -> None:
     hosts("create", "2")
     up = ("raykube", "up", "--ray-address=auto", "--nodes=auto", "--members=1", "--wait=10m")
     hosts("run", "1", *up)
@@ -75,3 +75,5 @@ def test_experiments_unplug_and_switch_off_another_host_and_it_returns(tmp_path:
         assert (done.returncode, effect in done.stdout) == (0, True), done.stdout + done.stderr
         survived = tried("run", "2", "sh", "-c", "grep -q 1000 /proc/$(cat $HOME/pid)/cmdline")
         assert (survived.returncode == 0) == (action == "UnplugHost")
+    file.write_text(HOST_FAULTS.replace("ACTION, target: {kind: node}", "KillRayHead"))
+    assert "Ray heads exited: 1" in hosts("run", "1", "raykube", "chaos", "run", str(file))

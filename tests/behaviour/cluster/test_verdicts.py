@@ -212,6 +212,13 @@ def test_every_fault_for_pods_has_evidence_and_the_pods_recover(shop: Cluster) -
     assert disturbed >= {"kill", "fail", "pause", "http", "cut"}
 
 
+@pytest.mark.more
+@pytest.mark.parametrize("action", ["Restart", "Pause", "CPU", "Memory", "FileDescriptors", "PIDs"])
+def test_a_fault_of_a_node_has_evidence(shop: Cluster, action: str) -> None:
+    [result] = perform(shop, document({"action": action, "target": NODE, "for": "3s"}))
+    assert [fault["tookEffect"] for fault in result["faults"]] == [True], result["reasons"]
+
+
 def typo(text: str, randomness: random.Random) -> str:
     at = randomness.randrange(len(text))
     return text[:at] + randomness.choice("qxz") + text[at:]

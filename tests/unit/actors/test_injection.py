@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import json
 import os
 import signal
 import subprocess
@@ -13,13 +14,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import eventually
+from patience import eventually, seconds
 
 from actors.component import ActorSpec
 from actors.errors import ActorError
 from actors.hosts.local import LocalActor
 from actors.injection import Injection
-from actors.injection.inject import HEAL, inject
+from actors.injection.inject import EVIDENCE, HEAL, inject
 from actors.injection.links import LinkRule
 from actors.seams import Seams, system_seams
 from actors.seams.disk import File
@@ -267,5 +268,65 @@ def test_an_unknown_fault_is_refused_with_those_that_exist() -> None:
         actor = LocalActor(ActorSpec("a", "store", ()), system_seams())
         with pytest.raises(ActorError, match="there are: clock, cpu, descriptors, disk, links"):
             await actor.inject(Injection("flood", {}, 1.0))
+
+    asyncio.run(play())
+
+
+PAUSED = """
+import asyncio, json, time
+from actors.injection import Injection
+from actors.injection.inject import EVIDENCE, inject
+from actors.seams import system_seams
+
+async def play():
+    await inject(system_seams(), Injection("pause", {}, 1.0, "run/1"))
+    gap_s, last_s = 0.0, time.monotonic()
+    while gap_s < 1.0:
+        await asyncio.sleep(0.01)
+        gap_s, last_s = time.monotonic() - last_s, time.monotonic()
+    print(json.dumps(await inject(system_seams(), Injection(EVIDENCE, id="run/"))))
+
+asyncio.run(play())
+"""
+
+
+def test_a_paused_process_does_not_run_and_reports_that_as_evidence() -> None:
+    done = subprocess.run([sys.executable, "-c", PAUSED], capture_output=True, timeout=seconds())
+    assert [*json.loads(done.stdout)["run/1"]] == ["seconds without running"]
+
+
+def test_a_run_ends_and_reads_only_its_own_faults_and_a_dry_run_changes_nothing(
+    seams: Seams,
+) -> None:
+    async def play() -> None:
+        await inject(seams, Injection("clock", {"ahead_s": 9000}, LONG_S, "dry/1", dry_run=True))
+        assert seams.clock.wall() < time.time() + 4000
+        await inject(seams, Injection("clock", {"ahead_s": 9000}, LONG_S, "theirs/1"))
+        assert await inject(seams, Injection(HEAL, id="mine/")) == {}
+        assert seams.clock.wall() > time.time() + 4000
+        assert [*await inject(seams, Injection(HEAL, id="theirs/"))] == ["theirs/1"]
+        assert seams.clock.wall() < time.time() + 4000
+
+    asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("fault", "settings", "effect", "least"),
+    [
+        ("cpu", {"processes": 1}, "CPU seconds used", 0.05),
+        ("memory", {"bytes": 1 << 26}, "MiB held", 64),
+    ],
+)
+def test_processes_next_to_a_component_use_its_host_until_the_fault_is_ended(
+    seams: Seams, fault: str, settings: dict[str, int], effect: str, least: float
+) -> None:
+    async def play() -> None:
+        await inject(seams, Injection(fault, settings, 120.0, fault))
+        try:
+            async with asyncio.timeout(seconds()):
+                while (await inject(seams, Injection(EVIDENCE, id=fault)))[fault][effect] < least:
+                    await asyncio.sleep(0.05)
+        finally:
+            await heal(seams)
 
     asyncio.run(play())

@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from patience import seconds
 
+from cluster.chaos.checks import CheckHistory, CheckMonitor, not_holding
 from cluster.chaos.experiment import Check
 from cluster.chaos.probes import probe
 
@@ -79,3 +80,48 @@ def test_an_answer_that_is_no_http_fails_the_check() -> None:
         http = {"url": f"http://127.0.0.1:{server.server_port}/", "status": 200}
         problem = asyncio.run(probe(Check("shop", 1, seconds(), 0, http=http)))
     assert problem.startswith("no valid HTTP response")
+
+
+@pytest.mark.parametrize(
+    ("status", "expected", "problem"),
+    [
+        (404, {"status": 404, "contains": "gone"}, ""),
+        (301, {"status": 301}, ""),
+        (301, {"status": 200, "followRedirects": False}, "the response has status 301"),
+        (301, {"status": 200}, "unknown url type: ftp"),
+        (204, {"status": 200, "maxStatus": 299}, ""),
+    ],
+)
+def test_any_status_can_be_the_expected_one(status: int, expected: dict, problem: str) -> None:
+    def respond(self: Prometheus) -> None:
+        self.send_response(status)
+        self.send_header("Location", f"ftp://127.0.0.1:{server.server_port}/")
+        self.end_headers()
+        self.wfile.write(b"gone")
+
+    with HTTPServer(
+        ("127.0.0.1", 0), type("Handler", (Prometheus,), {"do_GET": respond})
+    ) as server:
+        threading.Thread(target=server.handle_request).start()
+        http = {"url": f"http://127.0.0.1:{server.server_port}/", **expected}
+        assert asyncio.run(probe(Check("shop", 1, seconds(), 0, http=http))) == problem
+
+
+def test_paths_are_relative_to_the_experiments_file(tmp_path: Path) -> None:
+    (tmp_path / "checks.py").write_text("def lazy(): yield")
+    check = Check("orders", 1, seconds(), 0, python="checks.py:lazy", directory=str(tmp_path))
+    assert "lazy is a generator" in asyncio.run(probe(check))
+
+
+def test_an_outage_lasts_until_the_next_successful_probe() -> None:
+    history = CheckHistory(Check("shop", 10, 1, longest_outage_s=5))
+    history.record("refused", 10.0, 10.1)
+    assert not history.exceeded
+    history.record("", 20.0, 20.5)
+    assert (history.longest_outage_s, history.exceeded) == (10.5, True)
+
+
+def test_a_check_that_does_not_hold_is_not_verified() -> None:
+    monitor = CheckMonitor(Check("never", 1, seconds(), 60, command=["false"]))
+    assert not asyncio.run(monitor.verify(0))
+    assert [*not_holding([monitor.history])] == ["check never does not hold: exit code 1"]

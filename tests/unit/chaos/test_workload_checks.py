@@ -28,6 +28,21 @@ def pod(cpu: str, node: str = "") -> Object:
     return {"spec": {"containers": [container], "nodeName": node}, "status": {"phase": "Running"}}
 
 
+def test_a_broken_workload_in_another_namespace_is_not_blamed_on_faults_in_pods() -> None:
+    async def scenario() -> None:
+        store = Store()
+        checks = WorkloadChecks(store, "", judged={"shop"})
+        await checks.start()
+        for space in ("shop", "other"):
+            own = {"metadata": {"namespace": space, "uid": space}, "status": {"phase": "Pending"}}
+            await store.write(f"pods/{space}/web", "Pod", spec={}, **own)
+        await checks.complete()
+        await checks.stop()
+        assert [*checks.unsettled()] == ["pods/shop/web: is Pending"]
+
+    asyncio.run(scenario())
+
+
 def test_a_node_that_got_more_pods_than_it_can_hold_is_told() -> None:
     async def scenario() -> None:
         store = Store()
