@@ -42,8 +42,17 @@ class Profile:
 
     def pods(self, count: int, churn_per_s: float) -> ObjectSet:
         """Return the built-in set of pods."""
-        p99_s = {what: limit_s for what, limit_s in self.p99_s.items() if what != "patch"}
+        p99_s = _applicable(self.p99_s, churn_per_s, has_pods=True)
         return ObjectSet(PODS, count, churn_per_s, p99_s, _pod)
+
+
+def _applicable(
+    limits_s: Mapping[str, float], churn_per_s: float, *, has_pods: bool
+) -> dict[str, float]:
+    """Without churn, the steady state has no writes and no pod starts to set a limit for."""
+    measured = ["create", "delete"] * bool(churn_per_s) + ["get", "list"]
+    measured += [POD_START] * bool(churn_per_s and has_pods)
+    return {what: limits_s[what] for what in measured}
 
 
 def _pod(number: int) -> Object:
@@ -110,7 +119,6 @@ def _object_set(entry: Object, defaults_s: Mapping[str, float], directory: Path)
             f"every object would be named {meta.name(first)}; use {{{{.Replica}}}} in the name, "
             "or set count: 1 and churnPerSecond: 0"
         )
-    measured = ["create", "delete"] * bool(churn_per_s) + ["get", "list"]
-    measured += [POD_START] * bool(churn_per_s and any(manifests.pod_templates(first)))
-    p99_s = {what: defaults_s[what] for what in measured} | _seconds(entry["p99"])
+    has_pods = any(manifests.pod_templates(first))
+    p99_s = _applicable(defaults_s, churn_per_s, has_pods=has_pods) | _seconds(entry["p99"])
     return ObjectSet(name, entry["count"], churn_per_s, p99_s, build)
