@@ -48,7 +48,7 @@ class Actions:
     async def do(self, occurrence: Occurrence) -> None:
         """Inject a fault, and record its targets and any problem in `occurrence`."""
         self._starts[occurrence.fault.place] += 1
-        for tries in range(TARGET_TRIES):
+        for _ in range(TARGET_TRIES):
             try:
                 await self._inject(occurrence, dry_run=False)
             except ERRORS as error:
@@ -59,7 +59,6 @@ class Actions:
                 await asyncio.sleep(TARGET_RETRY_S)
             else:
                 occurrence.problem = ""
-                occurrence.at_s += tries * TARGET_RETRY_S
                 return
 
     async def preview(self, fault: Fault) -> dict[str, Any]:

@@ -251,6 +251,8 @@ class Runner:
         fault, begun_s = occurrence.fault, time.monotonic()
         try:
             await self._actions.do(occurrence)
+            if occurrence.targets and fault.action not in ("Drain", "Restart"):
+                occurrence.at_s = self.now()  # The target may have been awaited, or been slow.
             # A drain has already spent its time on evictions.
             end_s = (begun_s if fault.action == "Drain" else time.monotonic()) + fault.for_s
             self._recovery.faults_end(max(self._recovery.faults_end_s, end_s))

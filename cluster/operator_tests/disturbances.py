@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from actors.injection import Evidence
+from cluster.apiserver.injection.faults import HELD_BACK
 from cluster.operator_tests.plans import Miss, Old, Plan, Stop
 from cluster.operator_tests.record import Record
 
@@ -122,7 +123,7 @@ class Missing(Disturbance):
             self._run.begin_fault({"effect": "SkipEvents"})
 
     def after(self, step: int) -> None:
-        if step == self._plan.last and self._run.end_fault().get("watches held"):
+        if step == self._plan.last and self._run.end_fault().get(HELD_BACK):
             self._watches = self._run.record.watches
 
     def tick(self) -> None:

@@ -193,6 +193,8 @@ class SimulatedComponents:
         server = self._world.started_servers[self._machines[name]]
         undo: Any = server.faults()["api"].begin(injection)
         await asyncio.sleep(injection.for_s)
+        if injection.measure is not None:
+            injection.measure()
         undo()
 
     async def break_links(

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from cluster.apiserver.app import App, Handler
     from cluster.apiserver.handlers.watching import Session
 
+HELD_BACK = "watches with events held back"
+
 
 class ApiFaults:
     """Stands before the handlers of one server while it has rules."""
@@ -42,6 +44,7 @@ class ApiFaults:
             setattr(self._app, "find", self._found)  # noqa: B010 - shadows the method
             setattr(self._context.watches, "add", self._opened)  # noqa: B010
         self._faults.append(fault)
+        injection.measure = fault.measure
         return lambda: self._end(fault)
 
     def _end(self, fault: Fault) -> None:
@@ -83,7 +86,10 @@ class Fault:
         if self._rule.effect in rules.HOLDING and self._fits(session.call):
             session.hold()
             self._held.append(session)
-            self._observed["watches held"] += 1
+
+    def measure(self) -> None:
+        behind = sum(session.behind for session in self._held)
+        self._observed[HELD_BACK] = max(self._observed[HELD_BACK], behind)
 
     def end(self) -> None:
         self._over.set()

@@ -18,7 +18,7 @@ from itertools import product
 
 from cluster.kubelet.network import firewall, overlay
 from cluster.kubelet.network.pod_networks import gateways
-from cluster.kubelet.runtimes.helpers.shim import write_json
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4
 from cluster.netfilter import (

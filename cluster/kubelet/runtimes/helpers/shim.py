@@ -30,8 +30,7 @@ from cluster.kubelet.runtimes.helpers import (
     streams,
     terminal,
 )
-from cluster.kubelet.runtimes.helpers.bundle import Bundle, Started
-from cluster.kubelet.runtimes.helpers.bundle import write_json as write_json
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, Started, write_json
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
 KILL_NOW = signal.SIGRTMIN + 1
