@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
+from collections.abc import Iterator
 
-YOUNG_OBJECTS = 50_000
-"""New objects between two collections of the youngest generation, which take some milliseconds."""
+YOUNG_OBJECTS = 15_000
+"""New objects between two collections of the youngest generation. Every fifth collection covers
+five times as many, and stops all threads for about 20 ms."""
 LOOKS_AT_YOUTH = 4
-LOOKS_AT_ALL = 1000
+LOOKS_AT_ALL = 3300
 
 
 def calm() -> None:
@@ -18,3 +21,15 @@ def calm() -> None:
     0.4 s per million keys.
     """
     gc.set_threshold(YOUNG_OBJECTS, LOOKS_AT_YOUTH, LOOKS_AT_ALL)
+
+
+@contextlib.contextmanager
+def paused() -> Iterator[None]:
+    """Skip collections while a large temporary structure is built and freed again."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()

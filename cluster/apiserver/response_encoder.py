@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
-import orjson
-
 from cluster.apiserver import encodings
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
@@ -89,12 +87,14 @@ class ResponseEncoder:
         return self._items([e.data for e in page.entries], list_meta)
 
     def _list(self, obj: dict[str, Any], field: str) -> Response:
-        """Encode and free the items one by one: each call of orjson holds the GIL."""
-        if self.wanted.encoding == JSON:
-            items = obj.get(field) or []
-            for at, item in enumerate(items):
-                items[at] = orjson.Fragment(json_codec.encode(item))
-        return self._encoded(200, obj)
+        """Encode, free and send the items one by one: each call of orjson holds the GIL."""
+        if self.wanted.encoding != JSON or not obj.get(field):
+            return self._encoded(200, obj)
+        items = obj.pop(field)
+        for at, item in enumerate(items):
+            items[at] = b"," * bool(at) + json_codec.encode(item)
+        head = b'%b,"%b":[' % (json_codec.encode(obj).removesuffix(b"}"), field.encode())
+        return Response(200, head, self.wanted.content_type, rest=[*items, b"]}\n"])
 
     def _items(self, items: Sequence[bytes], list_meta: dict[str, Any]) -> Response:
         head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (

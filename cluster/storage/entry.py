@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Mapping
 from typing import Literal
 
+from actors import collector
 from cluster.storage import encoding
 from cluster.storage.encoding import Object
 
@@ -32,10 +33,16 @@ class Entry:
 def read(key: str, stored: bytes, revision: int, fields_of: FieldsOf) -> Entry:
     """An entry from what the store holds."""
     if len(stored) <= OUTLINE_BYTES:
-        obj = encoding.decode(stored)
-    else:
-        has_selectable_fields = bool(fields_of({"metadata": {}}))
-        obj = encoding.decode_outline(stored, metadata_only=not has_selectable_fields)
+        return _entry(key, stored, revision, encoding.decode(stored), fields_of)
+    metadata_only = not fields_of({"metadata": {}})
+    with collector.paused():
+        outline = encoding.decode_outline(stored, metadata_only=metadata_only)
+        entry = _entry(key, stored, revision, outline, fields_of)
+        del outline
+    return entry
+
+
+def _entry(key: str, stored: bytes, revision: int, obj: Object, fields_of: FieldsOf) -> Entry:
     metadata = obj["metadata"]
     fields = fields_of(obj)
     fields["metadata.name"] = metadata.get("name", "")
