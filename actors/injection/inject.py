@@ -13,6 +13,7 @@ import itertools
 import logging
 from collections import OrderedDict
 from collections.abc import Awaitable, Mapping
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from actors.errors import ActorError
@@ -42,8 +43,16 @@ def inject_from_thread(actor: Any, injection: Injection) -> dict[str, Evidence]:
     group = getattr(actor, "_group", None)
     if group is None or group.loop is None:
         raise ActorError("the component has not started yet")
-    work = inject(group.seams, injection, group.faults())
-    return asyncio.run_coroutine_threadsafe(work, group.loop).result(RESPONSE_TIMEOUT_S)
+    result: Future[dict[str, Evidence]] = Future()
+
+    async def work() -> None:
+        try:
+            result.set_result(await inject(group.seams, injection, group.faults()))
+        except Exception as error:
+            result.set_exception(error)
+
+    group.loop.call_soon_threadsafe(lambda: Tasks().run("fault", work(), injection.fault))
+    return result.result(RESPONSE_TIMEOUT_S)
 
 
 async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> dict[str, Evidence]:
