@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from actors.errors import ActorError, NotFound
+from actors.errors import ActorError
 from actors.injection import Injection
 from actors.injection.inject import HEAL
 from cluster.chaos import draining
@@ -47,7 +46,7 @@ async def end_faults(run: Run, components: RunningComponents, client: Client) ->
             await components.resume(name)
         if name in run.recorded("Kill", "PowerOff"):
             await components.release(name)
-        with contextlib.suppress(NotFound):  # The faults of a component that is down have ended.
+        if components.picture().get(name, {}).get("pid"):  # Faults do not survive their component.
             await components.inject(name, heal)
 
     async def wait_for_supervisor() -> None:

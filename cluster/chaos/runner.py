@@ -171,7 +171,9 @@ class Runner:
             except ApiError as error:
                 raise NotStarted(f"check {check.name} has no Service: {error}") from None
             self.monitors.append(CheckMonitor(resolved))
+        limits_s = [VERIFY_S] * len(self.monitors)
         if count := self._experiment.load.pods:
+            limits_s.append(pods.START_S)
             choice = seeded_randomness(f"{self._seed}/pods")
             self._pods = pods.Pods(self._admin, namespace, count, choice)
             try:
@@ -179,7 +181,7 @@ class Runner:
             except TimeoutError:
                 text = f"the pods of spec.load.pods were not ready within {pods.START_S:g} s"
                 raise NotStarted(text) from None
-        async with alongside(*(monitor.verify(VERIFY_S) for monitor in self.monitors)) as results:
+        async with alongside(*map(CheckMonitor.verify, self.monitors, limits_s)) as results:
             for result in asyncio.as_completed(results):
                 if not await result:
                     await asyncio.wait(results, timeout=1.0)  # Others may be about to fail too.

@@ -113,7 +113,7 @@ def test_an_application_that_never_returns_fails_and_the_users_namespace_is_unto
     shop.kubectl("create", "namespace", "chaos")
     shop.kubectl("create", "configmap", "object-0", "-n", "chaos", "--from-literal=mine=yes")
     delete = {"action": "DeletePod", "target": pods("doomed"), "gracePeriodSeconds": 0}
-    spec = {"load": {"clients": 2}, "objectives": {"recovery": "3s"}}
+    spec = {"duration": "5s", "load": {"clients": 2}, "objectives": {"recovery": "3s"}}
     tolerant = check("doomed", longestOutage="1h", timeout="1s")
     file, junit = written(tmp_path, document(delete, checks=[tolerant], **spec)), tmp_path / "j.xml"
     assert "1 of: doomed" in shop.raykube("chaos", "run", file, "--dry-run").stdout
@@ -311,7 +311,8 @@ def test_a_run_that_ends_early_leaves_no_fault_and_no_object(
     assert "chaos" not in shop.out("get", "namespaces")
     last = json.loads(shop.raykube("chaos", "report", "-o", "json").stdout)[-1]
     assert (last["verdict"], last["warnings"]) == ("Undecided", [])
-    [baseline] = perform(shop, document(checks=[check("web")]))  # It needs every component ready.
+    eventually(lambda: all(entry["ready"] for entry in shop.components().values()))
+    [baseline] = perform(shop, document(checks=[check("web")]))
     assert (baseline["verdict"], baseline["baseline"]) == ("Passed", True), baseline["reasons"]
 
 
