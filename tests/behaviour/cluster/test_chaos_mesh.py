@@ -80,6 +80,7 @@ def test_applied_objects_are_in_force_until_paused_or_deleted(shop: Shop) -> Non
     for name, verdict, reason in [
         ("foreign", "Invalid", "the namespace default"), ("typo", "Waiting", "matches nothing"),
     ]:  # fmt: skip
+        shop.wait("jsonpath={.status.verdict}", f"podchaos/{name}")
         status = shop.status(f"podchaos/{name}")
         assert status["verdict"] == verdict
         assert reason in status["reasons"][0]
