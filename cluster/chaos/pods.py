@@ -12,7 +12,7 @@ from actors.seams.randomness import Randomness
 from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.experiment import Check
 from cluster.client import Client, ClientError
-from cluster.machinery import meta
+from cluster.machinery import ip_families, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
@@ -64,8 +64,8 @@ class Pods:
         async with asyncio.timeout(START_S):
             while (await self._ready()) < self._count:  # noqa: ASYNC110 - asks the API each time
                 await asyncio.sleep(PROBE_S)
-        address = service["spec"]["clusterIP"]
-        http = {"url": f"http://{f'[{address}]' if ':' in address else address}/", "status": 200}
+        address = ip_families.host_port(service["spec"]["clusterIP"], 80)
+        http = {"url": f"http://{address}/", "status": 200}
         return CheckMonitor(Check(CHECK, PROBE_S, TIMEOUT_S, float("inf"), http), SUCCESSES)
 
     async def _ready(self) -> int:

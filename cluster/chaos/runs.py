@@ -13,6 +13,7 @@ import json
 import secrets
 from collections.abc import Iterator
 from datetime import datetime
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +31,7 @@ class Run:
     def __init__(self, directory: Path) -> None:
         self.directory, self.name = directory, directory.name
 
-    @property
+    @cached_property
     def about(self) -> Row:
         """The part of the result that is known at the start. `id` marks the run's objects."""
         found: Row = json.loads((self.directory / "run.json").read_bytes())
@@ -100,12 +101,23 @@ def turn(folder: str, *, shared: bool = False) -> Iterator[None]:
 
     Runs would blame each other's faults on the cluster, so they overlap only if all are `shared`.
     """
-    with (directory(folder) / "running").open("a", encoding="utf-8") as file:
+    with try_lock(directory(folder) / "running", shared=shared) as is_held:
+        if not is_held:
+            raise Busy("an experiment is running on this cluster")
+        yield
+
+
+@contextlib.contextmanager
+def try_lock(path: Path, *, shared: bool = False) -> Iterator[bool]:
+    """Lock a file without waiting, and provide whether the lock is held."""
+    with path.open("a", encoding="utf-8") as file:
         try:
             fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise Busy("an experiment is running on this cluster") from None
-        yield
+            is_held = False
+        else:
+            is_held = True
+        yield is_held
 
 
 @contextlib.contextmanager

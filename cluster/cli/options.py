@@ -101,20 +101,13 @@ def _in_a_folder(_context: click.Context, _option: click.Parameter, file: str | 
     return file
 
 
-REPORT = click.option(
-    "--report",
-    metavar="FILE",
-    type=click.Path(dir_okay=False, writable=True),
-    callback=_in_a_folder,
-    help="Write the result there, as one HTML page.",
-)
-JUNIT = click.option(
-    "--junit",
-    metavar="FILE",
-    type=click.Path(dir_okay=False, writable=True),
-    callback=_in_a_folder,
-    help="Write the result there, as JUnit XML.",
-)
+def _result_file(flag: str, form: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    kind, text = click.Path(dir_okay=False, writable=True), f"Write the result there, as {form}."
+    return click.option(flag, metavar="FILE", type=kind, callback=_in_a_folder, help=text)
+
+
+REPORT = _result_file("--report", "one HTML page")
+JUNIT = _result_file("--junit", "JUnit XML")
 WAIT = click.option(
     "--wait",
     type=Seconds(),

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Sequence
 
 from actors.tasks import Tasks, end
 from cluster.chaos import execution, runs
@@ -43,7 +42,7 @@ class MeshController:
     async def run(self) -> None:
         """Run until cancelled, and then remove all faults."""
         while True:
-            with _turn(self._folder) as is_my_turn:
+            with runs.try_lock(runs.directory(self._folder) / LOCK) as is_my_turn:
                 if is_my_turn:
                     try:
                         await self._run_in_turn()
@@ -136,7 +135,7 @@ async def release(folder: str) -> None:
 
     The caller has removed the faults. Raises ApiError and ClientError.
     """
-    with _turn(folder) as is_my_turn:
+    with runs.try_lock(runs.directory(folder) / LOCK) as is_my_turn:
         if is_my_turn:
             await _report_all(folder, Objects(folder, lambda _: None, lambda *_: None))
 
@@ -158,15 +157,3 @@ async def _bounded(obj: Object, work: Awaitable[None]) -> None:
     except (ApiError, ClientError, TimeoutError) as error:
         if not (isinstance(error, ApiError) and error.code in (404, 409)):
             log.warning("failed to sync %s %s: %r", obj["kind"], meta.key(obj), error)
-
-
-@contextlib.contextmanager
-def _turn(folder: str) -> Iterator[bool]:
-    with (runs.directory(folder) / LOCK).open("a", encoding="utf-8") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            is_mine = False
-        else:
-            is_mine = True
-        yield is_mine
