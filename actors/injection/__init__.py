@@ -32,7 +32,7 @@ class Injection:
     observed: Evidence = field(default_factory=lambda: defaultdict(int))
     """Counts effects on the target, never the steps taken to set the fault up."""
     measure: Callable[[], None] | None = None
-    """Updates `observed`. Called whenever evidence is requested, and before the fault ends."""
+    """Updates `observed`. Called for each evidence request, and before the fault is removed."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class Fault:
     """Both functions may be coroutine functions, and raise ActorError with the cause."""
 
     begin: Callable[[Injection], Undo | Awaitable[Undo]]
-    """Starts the fault and returns the function that ends it. If it raises, nothing is left."""
+    """Starts the fault and returns its undo function. If it raises, nothing is left."""
     check: Callable[[Injection], Awaitable[None] | None] = lambda _injection: None
     """Raises if the fault cannot work on this host or target. It changes nothing. It is called for
     dry runs and before each `begin`."""

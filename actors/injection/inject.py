@@ -1,6 +1,6 @@
-"""Injects faults into a running component, collects their evidence and ends them on time.
+"""Injects faults into a running component, collects their evidence and removes them.
 
-This code runs in the component's own process. Every fault ends there by itself, so nothing stays
+This code runs in the component's own process. Every fault expires there, so nothing stays
 broken when the caller has died. A fault shadows single methods of the seams: production code has no
 hooks and pays nothing.
 """

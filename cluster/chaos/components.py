@@ -28,7 +28,7 @@ _threads = ThreadPoolExecutor(64, "chaos-control")
 
 
 class Components(Protocol):
-    """Every fault ends by itself after `for_s`. Methods raise ActorError."""
+    """Every fault expires after `for_s`. Methods raise ActorError."""
 
     def picture(self) -> Picture: ...
 

@@ -220,7 +220,7 @@ class Runner:
             await end(replacing)
 
     async def _is_stopped_within(self, work: asyncio.Future[Any]) -> bool:
-        """Wait for a moment, or until `work` is done. Return whether the run was told to stop."""
+        """Wait for a moment, or until `work` is done. Return whether a stop was requested."""
         try:
             await (asyncio.sleep(POLL_S) if work.done() else asyncio.wait([work], timeout=POLL_S))
         except asyncio.CancelledError:
