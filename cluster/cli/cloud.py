@@ -50,6 +50,12 @@ def nodes(options: Mapping[str, Any]) -> dict[str, Any]:
     return {"nodes": 1, "each_machine": bool(options["ray_address"])}
 
 
+def shares_resources(options: Mapping[str, Any]) -> bool:
+    """Return whether to reserve in Ray. A private Ray head has no tasks to share with."""
+    given = options["share_resources"]
+    return bool(options["ray_address"] if given is None else given)
+
+
 def max_nodes(options: Mapping[str, Any]) -> int:
     """Raises CommandError where no nodes can come."""
     if options["max_nodes"] and options["nodes"] == AUTO:

@@ -70,6 +70,9 @@ def cli() -> None:
 @click.option("--max-nodes", type=click.IntRange(0, 200), default=0,
               help="On a Ray cluster: nodes are added for pods without room, up to so "
               "many.")  # fmt: skip
+@click.option("--share-resources/--no-share-resources", default=None,
+              help="Reserve the requests of pods in Ray, so that pods and Ray tasks never get the "
+              "same CPU, memory or GPU. Default: on with --ray-address.")  # fmt: skip
 @click.option("--simulated-nodes", type=click.IntRange(0, 20_000), default=0, show_default=True,
               help="Nodes that run no processes; see `raykube nodes simulate`.")  # fmt: skip
 @click.option("--fleets", type=click.IntRange(0, 16), default=0,

@@ -107,6 +107,7 @@ def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
         "members": options["members"],
         **nodes,
         "max_nodes": most,
+        "share_resources": cloud.shares_resources(options),
         "machine_grace_period_s": options["machine_grace_period"],
         "fleets": options["fleets"] or min(1, options["simulated_nodes"]),
         "api_servers": _api_servers(options["api_servers"]),

@@ -57,6 +57,8 @@ class ClusterSpec:
     max_nodes: int = 0
     """How many there may be when pods need them; 0: `nodes`. Such a cluster reckons with more
     machines than it has."""
+    share_resources: bool = False
+    """Whether pods' requests are reserved in Ray. Clusters created before this field do not."""
     machine_grace_period_s: float = 600.0
     """How long a machine may be away before others run what it had; 0: for ever."""
     each_machine: bool = False

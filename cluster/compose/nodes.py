@@ -61,6 +61,7 @@ def node_actor(
         "cluster_domain": DOMAIN,
         "labels": dict(labels or {}),
         "capacity": _extended(builder, node),
+        "ray_account": builder.cluster.name if builder.cluster.share_resources else "",
         "tls": tls,
         "rotate_certificates": True,
         "runtime": builder.cluster.runtime,

@@ -32,6 +32,8 @@ class KubeletSettings:
     """More labels of its Node."""
     capacity: Amounts | None = None
     """What the node has, where that is not what the machine has."""
+    ray_account: str = ""
+    """The cluster name under which pods' requests are reserved in Ray; "" reserves nothing."""
     kube_reserved: Amounts | None = None
     """Kept from pods, for the parts of Kubernetes."""
     system_reserved: Amounts | None = None
