@@ -11,6 +11,8 @@ from dataclasses import dataclass
 
 import ray
 
+from actors import syscalls
+
 
 @dataclass(frozen=True)
 class Place:
@@ -55,7 +57,7 @@ def end_with_raylet() -> None:
     """Have this process end at once when its raylet does. Ray takes some seconds for it, in which
     another one of the same name may begin."""
     try:
-        raylet = os.pidfd_open(int(os.environ["RAY_RAYLET_PID"]))
+        raylet = syscalls.pidfd_open(int(os.environ["RAY_RAYLET_PID"]))
     except OSError:  # not on this system, or it is gone and Ray has noticed
         return
 

@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from actors import syscalls
 from actors.injection import REPLY_S, Fault, Injection, Undo, emulated_host, ray_daemons
 from actors.injection.disk import DiskFault, DiskFaults
 from actors.injection.links import LinkFaults, LinkRule
@@ -212,7 +213,7 @@ class ProcessGroup:
     def __init__(self, pid: int) -> None:
         self._pid = pid
         try:
-            self._handle: int | None = os.pidfd_open(pid)  # The pid may be reused after the exit.
+            self._handle: int | None = syscalls.pidfd_open(pid)  # The pid may be reused later.
         except ProcessLookupError:
             self._handle = None
 
@@ -228,6 +229,6 @@ class ProcessGroup:
         """Send SIGTERM to the leader, `timeout`, which forwards it to the group."""
         if self._handle is not None:
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._handle, signal.SIGTERM)
+                syscalls.pidfd_send_signal(self._handle, signal.SIGTERM)
             os.close(self._handle)
             self._handle = None

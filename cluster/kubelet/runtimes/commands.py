@@ -10,6 +10,7 @@ import socket
 import struct
 from collections.abc import Sequence
 
+from actors import syscalls
 from actors.tasks import Tasks
 from cluster.kubelet.runtimes.base import ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.descriptors import Sink, Source, readable
@@ -109,7 +110,7 @@ async def start(
 
 async def _send(launcher: Launcher, folder: str, request: object) -> socket.socket:
     """Pass the request as a file, because a command may be larger than a packet."""
-    descriptor = os.memfd_create("exec")
+    descriptor = syscalls.memfd_create("exec")
     try:
         os.pwrite(descriptor, json.dumps(request).encode(), 0)
         return await launcher.request(folder, [descriptor])

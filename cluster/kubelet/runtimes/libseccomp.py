@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
+from actors import syscalls
+
 Comparison = tuple[int, int, int, int]
 """Index of an argument, operator (`OPERATORS`), one or two values."""
 
@@ -85,7 +87,7 @@ class Filter:
 
     def program(self) -> bytes:
         """As the kernel takes it."""
-        descriptor = os.memfd_create("seccomp")
+        descriptor = syscalls.memfd_create("seccomp")
         try:
             _check(self._library.seccomp_export_bpf(self._filter, descriptor), "export")
             return os.pread(descriptor, os.fstat(descriptor).st_size, 0)

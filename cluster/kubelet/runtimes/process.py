@@ -20,7 +20,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from actors import syscalls
 from actors.tasks import Tasks
+from actors.version import VERSION
 from cluster.kubelet.cgroups.limits import UNLIMITED_GROUP
 from cluster.kubelet.cgroups.resources import container_limits
 from cluster.kubelet.cgroups.tree import Tree
@@ -58,7 +60,6 @@ from cluster.kubelet.runtimes.oci_config import Placement
 
 log = logging.getLogger(__name__)
 
-_VERSION = "0.1.0"
 _KILL_TIMEOUT_S = 2.0
 HOLDER = ".pod"
 """The pause container of a pod that shares its PID namespace. No real container has this name."""
@@ -123,7 +124,7 @@ class ProcessRuntime:
 
     @property
     def version(self) -> str:
-        return f"{_VERSION}+{self.executor}"
+        return f"{VERSION}+{self.executor}"
 
     @property
     def handlers(self) -> Collection[str]:
@@ -483,7 +484,7 @@ class ProcessRuntime:
         process = records.process_of(folder)
         assert process is not None
         try:
-            descriptor = os.pidfd_open(process.pid)
+            descriptor = syscalls.pidfd_open(process.pid)
         except ProcessLookupError:
             self._on_end(container_id)
             return
@@ -549,7 +550,7 @@ class ProcessRuntime:
         descriptor = self._watched.get(container_id)
         if descriptor is not None:
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(descriptor, number)
+                syscalls.pidfd_send_signal(descriptor, number)
 
     async def wait(self, container_id: str, timeout_s: float) -> bool:
         ended = self._ended.get(container_id)

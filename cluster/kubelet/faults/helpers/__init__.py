@@ -1,5 +1,5 @@
 """Processes that apply one kind of fault to one container, from outside the container.
 
-`serving` is their common main loop. They import only the standard library, `runtimes.helpers` and,
-for I/O faults, the FUSE bindings.
+`serving` is their common main loop. They import only the standard library, `runtimes.helpers`,
+`actors.syscalls` and, for I/O faults, the FUSE bindings.
 """

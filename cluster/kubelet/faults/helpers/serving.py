@@ -24,6 +24,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 
+from actors import syscalls
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.helpers.bundle import Json
 
@@ -42,7 +43,7 @@ class Target:
     def __init__(self, record: Json) -> None:
         self.record = record
         self.pid: int = record["pid"]
-        self.exited = os.pidfd_open(self.pid)
+        self.exited = syscalls.pidfd_open(self.pid)
         """Becomes readable when the process exits."""
         try:
             self.proc = os.open(f"/proc/{self.pid}", os.O_RDONLY | os.O_DIRECTORY)

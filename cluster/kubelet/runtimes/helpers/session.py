@@ -18,6 +18,7 @@ import socket
 import time
 from collections.abc import Sequence
 
+from actors import syscalls
 from cluster.kubelet.runtimes.helpers import builtin, bundle, external, legacy, linux, streams
 
 STARTED = b"\0"
@@ -42,7 +43,7 @@ class Command:
 
     def wait(self, cancelled: int) -> int:
         """Return the exit code. Kill the command if `cancelled` becomes readable first."""
-        exited = os.pidfd_open(self._pid)
+        exited = syscalls.pidfd_open(self._pid)
         if exited not in select.select([exited, cancelled], [], [])[0]:
             _kill(self._pid, exited, self._proc, has_terminal=self.terminal is not None)
         code = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
