@@ -23,3 +23,7 @@ class HostUnavailable(ActorError):
 
 class MachineAway(HostUnavailable):
     """The machine that an actor must stand on is not there now."""
+
+
+class JoinRefused(HostUnavailable):
+    """A Ray cluster runs, but this process lacks its token or has another version."""

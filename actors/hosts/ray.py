@@ -15,6 +15,7 @@ import os
 import signal
 import threading
 import time
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -24,7 +25,7 @@ from ray.exceptions import RayError, RayTaskError
 
 from actors import added, collector, control, discovery, overrides
 from actors.component import ActorSpec, Health
-from actors.errors import ActorError, ComponentFailed, HostUnavailable, MachineAway
+from actors.errors import ActorError, ComponentFailed, HostUnavailable, JoinRefused, MachineAway
 from actors.group import ComponentGroup
 from actors.hosts import priority, ray_cluster, ray_head, ray_process
 from actors.hosts.cpu_wait import CpuWait
@@ -355,7 +356,8 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
     terminated = signal.getsignal(signal.SIGTERM)
     try:
         ray_cluster.check(address)
-        with contextlib.chdir("/"):  # workers import from the driver's folder first
+        # Workers import from the driver's directory first. Ray's warnings address its own users.
+        with contextlib.chdir("/"), warnings.catch_warnings(action="ignore"):
             ray.init(
                 address=address,
                 namespace=namespace(cluster),
@@ -365,6 +367,8 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
                 _node_ip_address=node_address,
             )
     except (ConnectionError, RuntimeError, RayError, ValueError) as error:
+        if refusal := ray_cluster.refusal(address, error):
+            raise JoinRefused(refusal) from error
         raise HostUnavailable(
             f"cannot join the Ray cluster at {address}: {_first_line(error)}\n"
             "  start one with `ray start --head`, or leave out --ray-address"

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import json
+import os
+import re
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import ray
+from ray.exceptions import RayError
 
 from actors.errors import HostUnavailable
+from actors.hosts import ray_version
 
 _HEAD_TIMEOUT_S = 5.0
 _ONE_OF_MANY = 0.0001
@@ -43,21 +49,86 @@ async def has_head() -> bool:
 
 
 def check(address: str) -> None:
-    """Before joining: `ray.init` would wait for minutes for a head that is lost.
+    """Fail quickly where `ray.init` would retry for minutes or hide the cause.
 
-    Raises HostUnavailable; ConnectionError if there is no Ray here.
+    Raises HostUnavailable if the head is down, ConnectionError if `auto` finds no Ray cluster, and
+    Ray's own errors for a wrong token or version, which `refusal` explains.
     """
-    from ray._private import services
-
-    found = services.get_ray_address_from_environment(address, None)
-    if "://" in found:
+    found = _resolved(address)
+    if "://" in found or ":" not in found:
         return
     host, _, port = found.rpartition(":")
     try:
-        socket.create_connection((host, int(port)), timeout=_HEAD_TIMEOUT_S).close()
+        socket.create_connection((host.strip("[]"), int(port)), timeout=_HEAD_TIMEOUT_S).close()
     except OSError as error:
         text = f"Ray's head at {found} does not answer ({error}): start Ray there again"
         raise HostUnavailable(text) from error
+    if ray_version.is_known(ray.__version__):
+        with _without_stderr():
+            _check_token_and_version(found)
+
+
+@contextlib.contextmanager
+def _without_stderr() -> Iterator[None]:
+    """Discard what Ray's C++ code logs about tokens before `ray.init` sets up its log files."""
+    saved = os.dup(2)
+    try:
+        with open(os.devnull, "wb") as null:
+            os.dup2(null.fileno(), 2)
+        yield
+    finally:
+        os.dup2(saved, 2)
+        os.close(saved)
+
+
+def _resolved(address: str) -> str:
+    """Return the address that `ray.init` will use. Ray has no public function for this."""
+    try:
+        from ray._private.services import get_ray_address_from_environment
+
+        return str(get_ray_address_from_environment(address, None))
+    except (ImportError, TypeError):
+        return address
+
+
+def _check_token_and_version(address: str) -> None:
+    from ray._private.authentication.authentication_token_setup import ensure_token_if_auth_enabled
+    from ray._private.utils import check_version_info
+    from ray._raylet import GcsClient  # type: ignore[attr-defined,unused-ignore]
+
+    # Without this check, a client that has no token aborts the process.
+    ensure_token_if_auth_enabled(None, create_token_if_missing=False)
+    try:
+        stored = GcsClient(address=address).internal_kv_get(
+            b"CLUSTER_METADATA", b"cluster", timeout=_HEAD_TIMEOUT_S
+        )
+    except RayError as error:
+        if refusal(address, error):
+            raise
+        return  # The head is busy or still starts, and `ray.init` retries.
+    if stored:
+        check_version_info(json.loads(stored), "this host")
+
+
+def refusal(address: str, error: BaseException) -> str:
+    """Explain an error of joining if its cause is the token or a version. Otherwise return ""."""
+    cause: BaseException | None = error
+    while cause is not None:
+        if type(cause).__name__ == "AuthenticationError":
+            return (
+                f"the Ray cluster at {address} needs a token that this process does not have: set "
+                "RAY_AUTH_MODE=token and put the output of `ray get-auth-token` on the head into "
+                "RAY_AUTH_TOKEN, or set RAY_AUTH_MODE=disabled if the cluster uses no token"
+            )
+        versions = re.findall(r"Ray: (\S+)\s+Python: (\S+)", str(cause))
+        if "Version mismatch" in str(cause) and len(versions) == 2:
+            there, here = (f"Ray {each[0]} with Python {each[1]}" for each in versions)
+            return (
+                f"the Ray cluster at {address} runs {there}, but this process has {here}: use an "
+                "environment with the cluster's versions, or restart Ray with these"
+            )
+        cause = cause.__cause__
+    return ""
 
 
 def request_resources(wanted: Sequence[tuple[Mapping[str, float], Mapping[str, str]]]) -> None:

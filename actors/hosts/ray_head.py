@@ -22,9 +22,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from actors.errors import HostUnavailable
-from actors.hosts import ray_lean, ray_worker
+from actors.hosts import ray_lean, ray_version, ray_worker
 
 MARKER = "RAYKUBE_CLUSTER_FOLDER"
+TOKEN_FILE = "ray-token"
 _GCS = "/core/src/ray/gcs/gcs_server"
 
 # Ray runs workers at nice 15 and as the first victims of the OOM killer, and spends 15 % of a
@@ -65,11 +66,18 @@ class RayHead:
 
 def client_environment(folder: str) -> dict[str, str]:
     """What a driver must have in its environment to join the head of the cluster in `folder`."""
-    return SETTINGS | {
-        "RAY_AUTH_MODE": "token",
-        "RAY_AUTH_TOKEN_PATH": str(Path(folder) / "ray-token"),
-        MARKER: folder,
-    }
+    return SETTINGS | token_environment(folder) | {MARKER: folder}
+
+
+def token_environment(directory: str) -> dict[str, str]:
+    """Return the variables that make Ray authenticate with the token of `write_token`."""
+    return {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN_PATH": str(Path(directory, TOKEN_FILE))}
+
+
+def write_token(directory: str) -> None:
+    path = Path(directory, TOKEN_FILE)
+    path.touch(mode=0o600)
+    path.write_text(secrets.token_hex(32), encoding="utf-8")
 
 
 def start(
@@ -84,7 +92,7 @@ def start(
     # The path is short because Ray appends up to 65 bytes and a socket path is limited to 107.
     temp_folder = f"/tmp/raykube-{secrets.token_hex(4)}"
     os.makedirs(temp_folder, mode=0o700)
-    _write_token(folder)
+    write_token(folder)
     log_path = Path(folder) / "logs" / "ray-head.log"
     command = _command(address, f"{temp_folder}/ray")
     with log_path.open("wb") as output:
@@ -114,8 +122,9 @@ def start(
 def _command(address: str, ray_directory: str) -> list[str]:
     host, _, port = address.rpartition(":")
     cores = os.cpu_count() or 1
+    lean = [str(Path(__file__).with_name("ray_start.py"))]
     return [
-        sys.executable, str(Path(__file__).with_name("ray_start.py")), "start", "--head",
+        sys.executable, *(lean if _is_lean() else ["-m", "ray.scripts.scripts"]), "start", "--head",
         f"--port={port}", f"--node-ip-address={host}",
         # Any free port. Else workers listen in 10002 to 19999, as kubelets and managers do.
         "--min-worker-port=0", "--max-worker-port=0",
@@ -125,16 +134,15 @@ def _command(address: str, ray_directory: str) -> list[str]:
     ]  # fmt: skip
 
 
+def _is_lean() -> bool:
+    is_allowed = os.environ.get("RAYKUBE_RAY") != "full"
+    return is_allowed and ray_version.can_be_lean(ray_version.installed())
+
+
 def _profile(preload: Sequence[str]) -> dict[str, str]:
-    if os.environ.get("RAYKUBE_RAY") == "full":
+    if not _is_lean():
         return {}
     return {"RAY_START_HOOK": ray_lean.HOOK, ray_worker.PRELOAD: ",".join(preload)}
-
-
-def _write_token(folder: str) -> None:
-    path = Path(folder) / "ray-token"
-    path.touch(mode=0o600)
-    path.write_text(secrets.token_hex(32))
 
 
 def save(head: RayHead) -> None:

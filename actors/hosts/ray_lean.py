@@ -4,8 +4,8 @@
 raylet's two agents (runtime environments, job submission, metrics), whose imports are most of a
 head's start-up time and memory: 5.4 s and 500 MB become 1.5 s and 160 MB. Workers are forks of a
 process that has imported everything (`ray_worker`). Ray has no switch for either, so this reaches
-into private names; it holds for the Ray minor version that pyproject.toml pins, and
-`RAYKUBE_RAY=full` leaves Ray as it is.
+into private names. It does nothing on versions of Ray that `ray_version` does not list, and
+`RAYKUBE_RAY=full` turns it off for a private head.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ import shlex
 import sys
 from pathlib import Path
 from typing import Any
+
+from actors.hosts import ray_version
 
 STUB = Path(__file__).with_name("ray_agent_stub.sh")
 WORKER = Path(__file__).with_name("ray_worker.py")
@@ -29,6 +31,8 @@ AGENT_PORTS = {
 
 def apply(ray_params: Any, _head: bool) -> None:
     """Called inside `ray start`, before any process is started."""
+    if not ray_version.can_be_lean(ray_version.installed()):
+        return
     from ray._private import node, services
 
     sys.modules["ray.dashboard.optional_deps"] = None  # type: ignore[assignment]  # slow: for agents

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from actors.version import VERSION
 from cluster.cli.certificates import certificates
 from cluster.cli.chaos import chaos
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, CommandError
@@ -46,7 +47,7 @@ def _run(verb: str, **options: Any) -> None:
 
 
 @click.group(epilog=EXIT_CODES, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(package_name="raykube")
+@click.version_option(VERSION)
 def cli() -> None:
     """Kubernetes as an actor system: a complete cluster on this machine, or on your Ray cluster.
 
@@ -285,6 +286,15 @@ def replace_machine(**options: Any) -> None:
     Members of the store get their data from the others. Nodes are not replaced: their pods are.
     """
     _run("replace_machine", **options)
+
+
+@cli.command()
+def version() -> None:
+    """Print the versions of raykube, Ray and Python."""
+    from actors.hosts import ray_version
+
+    python = sys.version.split()[0]
+    click.echo(f"raykube {VERSION} (Ray {ray_version.installed()}, Python {python})")
 
 
 cli.add_command(certificates)

@@ -7,10 +7,10 @@ number have format 1.
 from __future__ import annotations
 
 import json
-from importlib import metadata
 from pathlib import Path
 
 from actors import files
+from actors.version import VERSION
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 
@@ -20,7 +20,7 @@ _NAME = "cluster.json"
 
 
 def write(cluster: ClusterSpec) -> None:
-    about = {"format": FORMAT, "written_by": metadata.version("raykube")}
+    about = {"format": FORMAT, "written_by": VERSION}
     files.replace_json(Path(cluster.folder, _NAME), about | cluster.to_dict())
 
 
@@ -43,6 +43,6 @@ def read(folder: Path) -> ClusterSpec:
     except TypeError as error:
         raise CommandError(
             f"{folder} was written by raykube {writer} and cannot be read by this one, "
-            f"raykube {metadata.version('raykube')} (format {FORMAT}): {error}",
+            f"raykube {VERSION} (format {FORMAT}): {error}",
             hint=f"install raykube {writer} or newer; nothing in the folder was changed",
         ) from None

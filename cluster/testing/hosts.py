@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from actors.hosts import ray_lean
+from actors.hosts import ray_head, ray_lean
 from actors.hosts.ray_head import SETTINGS
 from actors.injection import emulated_host
 
@@ -101,7 +101,11 @@ class Hosts:
 
     @property
     def environment(self) -> dict[str, str]:
-        return {**os.environ, **self.settings, "RAY_AUTH_MODE": "disabled"}
+        """The environment of commands on the hosts, with the token of their Ray cluster."""
+        inherited = {name: value for name, value in os.environ.items() if name != "RAY_AUTH_TOKEN"}
+        if not Path(self._folder, ray_head.TOKEN_FILE).exists():  # created by raykube 0.1.0
+            return {**inherited, **self.settings, "RAY_AUTH_MODE": "disabled"}
+        return {**inherited, **ray_head.token_environment(self._folder), **self.settings}
 
     @property
     def _switch(self) -> str:
@@ -118,6 +122,8 @@ class Hosts:
     def create(self) -> None:
         """Raises RuntimeError if Ray does not start."""
         try:
+            os.makedirs(self._folder, exist_ok=True)
+            ray_head.write_token(self._folder)
             self._wire()
             for number in range(1, self._count + 1 - self._off):
                 self.power_on(number)

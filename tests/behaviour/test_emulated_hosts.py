@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 from patience import seconds
 from ray_machines import NEEDS
 
-RAYKUBE = str(Path(__file__).parents[2] / ".venv/bin/raykube")
+RAYKUBE = str(Path(sys.executable).with_name("raykube"))
 pytestmark = NEEDS
 
 

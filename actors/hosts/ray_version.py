@@ -1,0 +1,41 @@
+"""The installed version of Ray, and whether raykube may rely on that version's internals.
+
+This module does not import Ray, which reads its environment only once, during the import.
+"""
+
+from __future__ import annotations
+
+import re
+from importlib import metadata
+
+Release = tuple[int, int]
+
+OLDEST_LEAN: Release = (2, 60)
+NEWEST_KNOWN: Release = (2, 61)
+"""Raise this after `RAY_VERSION=X.Y scripts/test` has passed with the new value."""
+
+
+def installed() -> str:
+    """Return Ray's version, or "" if Ray was installed without metadata."""
+    try:
+        return metadata.version("ray")
+    except metadata.PackageNotFoundError:
+        return ""
+
+
+def is_known(version: str) -> bool:
+    """Return whether raykube has been tested with this release or a later one."""
+    release = _release(version)
+    return release is not None and release <= NEWEST_KNOWN
+
+
+def can_be_lean(version: str) -> bool:
+    """Return whether the lean head and the worker zygote have been verified with this version."""
+    release = _release(version)
+    return release is not None and OLDEST_LEAN <= release <= NEWEST_KNOWN
+
+
+def _release(version: str) -> Release | None:
+    """Return the major and minor number. Nightly builds and release candidates have none."""
+    match = re.fullmatch(r"(\d+)\.(\d+)\.\d+", version)
+    return (int(match[1]), int(match[2])) if match else None
