@@ -8,7 +8,7 @@ import json
 import os
 import re
 import socket
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 import ray
@@ -129,14 +129,3 @@ def refusal(address: str, error: BaseException) -> str:
             )
         cause = cause.__cause__
     return ""
-
-
-def request_resources(wanted: Sequence[tuple[Mapping[str, float], Mapping[str, str]]]) -> None:
-    """What Ray's autoscaler is to have room for, in place of what was asked for before: amounts,
-    and labels of the machine."""
-    from ray.autoscaler.sdk import request_resources as ask_autoscaler
-
-    ask_autoscaler(
-        bundles=[dict(bundle) for bundle, _ in wanted],
-        bundle_label_selectors=[dict(labels) for _, labels in wanted],
-    )

@@ -42,6 +42,22 @@ def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool 
                 here(cluster.folder, each.nodes)
     except OSError as error:
         raise CommandError(str(error), hint="then try again") from error
+    _release_reservations(cluster)
+
+
+def _release_reservations(cluster: ClusterSpec) -> None:
+    """Return the pods' resources to Ray. The pods have stopped, so no GPU gets two owners."""
+    if not cluster.share_resources or not (address := starting.ray_address_of(cluster)):
+        return
+    from actors.hosts import ray as ray_host
+    from actors.hosts import ray_reservations
+
+    with contextlib.suppress(HostUnavailable):  # Reservations are lost with Ray's head.
+        ray_host.connect(address, cluster.name)
+        try:
+            ray_reservations.release_all(cluster.name)
+        finally:
+            ray_host.disconnect()
 
 
 def _end_elsewhere(

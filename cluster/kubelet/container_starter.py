@@ -10,6 +10,7 @@ from cluster.kubelet import (
     container_config,
     environment,
     log_links,
+    pod_reservation,
     pod_status,
     runtime_classes,
 )
@@ -81,6 +82,7 @@ class ContainerStarter:
         left_out: Sequence[str] = ()
         try:
             spec = await self._node.devices.give(pod, container, spec)
+            spec = pod_reservation.with_gpus(self._node, pod, spec)
             if not self._node.runtime.reads_cdi:
                 spec, left_out = self._node.devices.apply(spec, self._node.runtime.hooks)
         except DevicesNotReady as error:

@@ -21,11 +21,12 @@ from cluster.kubelet import (
     machine,
     node_object,
     pod_worker,
+    ray_resources,
     rotation,
     static_pods,
     wiring,
 )
-from cluster.kubelet.admission import Refusal
+from cluster.kubelet.admission import Refusal, amounts
 from cluster.kubelet.authorization import DelegatedAuthorization
 from cluster.kubelet.backoff import Limits
 from cluster.kubelet.certificate_files import CertificateFile, Pair
@@ -47,6 +48,7 @@ from cluster.kubelet.plugin_registry import PluginRegistry
 from cluster.kubelet.pod_admission import PodAdmission
 from cluster.kubelet.pod_runner import PodRunner
 from cluster.kubelet.references import References
+from cluster.kubelet.reservations import Reservations
 from cluster.kubelet.rotation import Rotation
 from cluster.kubelet.runtimes import choice, records
 from cluster.kubelet.runtimes.base import Container
@@ -78,6 +80,7 @@ from cluster.machinery.meta import Object
 log = logging.getLogger(__name__)
 
 _SHORT_WAIT_S = 5.0
+_LOST_GPU_GRACE_S = 5.0
 
 
 class Kubelet:
@@ -108,6 +111,7 @@ class Kubelet:
         identity = _with_current(config["client"], own)
         client = Client(ClientConfig.from_dict(identity), seams, f"kubelet/{self._name}")
         self._parts.append(client.close)
+        self._reservations = await self._share_with_ray(config["ray_account"], data_dir)
         self._node = self._make_node(seams, config, client, data_dir, groups)
         self._pod_faults = PodFaults(self._node, self._runners)
         self._pod_faults.start()
@@ -145,6 +149,31 @@ class Kubelet:
         if config["rotate_certificates"]:
             self._rotate(client, own, serving, config["node_ip"])
 
+    async def _share_with_ray(self, account: str, data_dir: str) -> Reservations | None:
+        if not account:
+            return None
+        from actors.hosts.ray_reservations import HostReservations
+
+        ray = HostReservations(account, self._name)
+        reservations = Reservations(ray, self._seams.clock, data_dir, self._on_gpu_lost)
+        await reservations.start(lambda uid: any(c.running for c in self._runtime.containers(uid)))
+        self._parts.append(reservations.stop)
+        return reservations
+
+    def _on_gpu_lost(self, uid: str, device: str) -> None:
+        if (runner := self._runners.get(uid)) is not None:
+            text = f"Ray lost the reservation of GPU {device} and gave the device to another owner"
+            runner.end("RayGPULost", text, _LOST_GPU_GRACE_S)
+
+    def _changing_amounts(self) -> tuple[Mapping[str, str], Mapping[str, str]]:
+        """Return the capacity and allocatable entries that device plugins and Ray's tasks set."""
+        capacity, allocatable = self._devices.amounts()
+        if self._reservations is not None:
+            own, held = amounts(self._node.allocatable), self._reservations.held_by_others
+            left = {name: max(0, own[name] - held[name]) for name in own.keys() & held.keys()}
+            allocatable |= ray_resources.quantities(left)
+        return capacity, allocatable
+
     def _rotate(
         self,
         client: Client,
@@ -174,7 +203,11 @@ class Kubelet:
     def _make_node(
         self, seams: Seams, config: Config, client: Client, data_dir: str, groups: Tree | None
     ) -> Node:
-        self._capacity = machine.capacity(config["capacity"] or {}, data_dir)
+        given = dict(config["capacity"] or {})
+        if self._reservations is not None:
+            of_ray = {name: self._reservations.capacity[name] for name in ("cpu", "memory")}
+            given = ray_resources.quantities(of_ray) | given
+        self._capacity = machine.capacity(given, data_dir)
         reserved = [config["kube_reserved"] or {}, config["system_reserved"] or {}]
         for_all_pods = machine.allocatable(self._capacity, reserved)
         kept = thresholds.kept_free(thresholds.parse(config), self._capacity)
@@ -228,6 +261,7 @@ class Kubelet:
             refusal=lambda pod: self._admission.resize_refusal(pod),
             swap=wiring.swap(config, groups),
             cpus=cpus,
+            reservations=self._reservations,
             groups=wiring.pod_groups(groups, for_all_pods, config, cpus),
             unsafe_sysctls=config["unsafe_sysctls"],
         )
@@ -293,7 +327,7 @@ class Kubelet:
             runtime=f"{self._runtime.name}://{self._runtime.version}",
             problem=lambda: self._runtime.problem or self._shutdown.problem,
             seen=self._node_now,
-            devices=self._devices.amounts,
+            devices=self._changing_amounts,
             strict_groups=self._runtime.strict_groups,
             handlers=wiring.handlers(self._runtime),
             images=self._images.report if self._images is not None else None,
@@ -397,9 +431,10 @@ class Kubelet:
         on_disk = records.pod_uids(self._node.data_dir)
         groups = self._node.groups.uids() if self._node.groups is not None else ()
         devices = self._devices.uids()
+        reserved = self._reservations.uids() if self._reservations is not None else ()
         return {
             *(*self._runtime.pod_uids(), *self._node.sandboxes.uids()),
-            *(*on_disk, *groups, *devices),
+            *(*on_disk, *groups, *devices, *reserved),
         }
 
     def _end_orphan(self, uid: str) -> None:
@@ -443,10 +478,15 @@ class Kubelet:
         uid = pod["metadata"]["uid"]
         admitted = await self._admission.admits(pod)
         latest = self._pods.get(meta.key(pod))
-        if not admitted or uid in self._runners:
+        if uid in self._runners:
             return
-        if latest is None or latest["metadata"]["uid"] != uid:
+        if not admitted:
+            if self._reservations is not None:  # A previous kubelet may have reserved for it.
+                self._reservations.release(uid)
+        elif latest is None or latest["metadata"]["uid"] != uid:
             self._devices.take_back(uid)
+            if self._reservations is not None and uid in self._reservations.uids():
+                self._end_orphan(uid)
         else:
             self._runners[uid] = PodRunner(self._node, latest, self._released)
             self._balance_groups()

@@ -15,6 +15,7 @@ from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.handlers import Handlers
 from cluster.kubelet.images.manager import ImageManager
 from cluster.kubelet.references import References
+from cluster.kubelet.reservations import Reservations
 from cluster.kubelet.resizer import Refusal
 from cluster.kubelet.resources import Swap
 from cluster.kubelet.runtimes.base import Resources, Runtime
@@ -53,6 +54,8 @@ class Node:
     """None: containers do not swap."""
     cpus: CpuManager | None = None
     """None: all containers run on all processors."""
+    reservations: Reservations | None = None
+    """None: the node does not share resources with Ray."""
     images: ImageManager | None = None
     refusal: Refusal = lambda _pod: None
     """Why a running pod cannot get the resources that it requests now, if so."""

@@ -38,7 +38,7 @@ class NodeFacts:
     """The Node object as it was last seen."""
     allocatable: Mapping[str, str] = field(default_factory=dict)
     devices: Callable[[], tuple[Mapping[str, str], Mapping[str, str]]] = lambda: ({}, {})
-    """Capacity and allocatable of what device plugins have, which changes."""
+    """The capacity and allocatable entries that change: by device plugins, and by Ray's tasks."""
     strict_groups: bool = False
     handlers: Sequence[Object] = ()
     """What there is for RuntimeClasses, as its status tells it."""

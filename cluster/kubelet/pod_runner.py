@@ -18,6 +18,7 @@ from cluster.kubelet import (
     admission,
     container_config,
     log_links,
+    pod_reservation,
     pod_status,
     pod_worker,
     post_start,
@@ -31,6 +32,7 @@ from cluster.kubelet.environment import ConfigError
 from cluster.kubelet.images.manager import ImageNotReady
 from cluster.kubelet.node import Node
 from cluster.kubelet.pod_inputs import PodInputs
+from cluster.kubelet.pod_reservation import PodReservation
 from cluster.kubelet.pod_worker import Decision, Ending, Kill, Observed, Start, StartFailure
 from cluster.kubelet.prober import ContainerProber
 from cluster.kubelet.resizer import Resizer
@@ -89,6 +91,7 @@ class PodRunner:
         warn = partial(self._event, "Warning")
         self._inputs = PodInputs(node, lambda: self.pod, self._messages, warn, self.end)
         self._devices = PodDevices(node.devices, self.uid, warn)
+        self._reservation = PodReservation(node, self.uid, warn, self.end)
         self._resizer = Resizer(
             self.uid, node.data_dir, node.runtime, node.groups, node.refusal, node.resources_of,
             self._resize_event,
@@ -225,6 +228,7 @@ class PodRunner:
         running = [c for c in self._node.runtime.containers(self.uid) if c.running]
         await asyncio.gather(*(self._node.runtime.end(c.container_id, grace_s) for c in running))
         await self._devices.release()
+        self._reservation.release()
         metadata = {"deletionTimestamp": "gone"} | self.pod["metadata"]
         await self._finish(self.pod | {"metadata": metadata})
 
@@ -258,6 +262,8 @@ class PodRunner:
         has_ended = pod_worker.Finished() in decision.actions
         if has_ended and (wait_s := await self._devices.release()):
             return wait_s  # until then nobody is told that its devices are free
+        if has_ended:
+            self._reservation.release()
         if has_ended and self._node.cpus is not None:
             self._node.cpus.take_back(self.uid)
         self._report(pod, decision)
@@ -277,6 +283,8 @@ class PodRunner:
                 await self._finish(pod)
         wake_s = math.inf if decision.wake_at_s is None else decision.wake_at_s
         wake_s = min(wake_s, self._token_due_s() if runs_on else math.inf)
+        if runs_on and self._reservation.defers_resize:
+            wake_s = min(wake_s, now_s + pod_reservation.RETRY_S)
         return None if wake_s == math.inf else wake_s - now_s
 
     def _kill_held(self) -> None:
@@ -307,11 +315,17 @@ class PodRunner:
     async def _resize(self) -> None:
         if self._gone or self.is_ending or self.is_over:
             return
-        self._resizer.allot(self.pod)
+        pod, refusal = self.pod, None
+        self._reservation.defers_resize = False
+        if self._resizer.is_requested(pod):
+            refusal = await self._reservation.resize_refusal(pod)
+        self._resizer.allot(pod, refusal)
         for each in await self._resizer.enforce(self.allocated_pod):
             text = f"Container {each.name} resize requires restart"
             grace_s = pod_worker.grace_period_s(self.pod)
             self._kill(Kill(each.container_id, each.name, grace_s, text))
+        if self._resizer.allocated is not None and not self._resizer.allocated.unenforced():
+            self._reservation.shrink(self.requests)
 
     def _resize_event(self, reason: str, error: str) -> None:
         pod = self.pod if resizing.is_refusal(reason) else self.allocated_pod
@@ -382,6 +396,10 @@ class PodRunner:
 
     async def _start(self, pod: Object, action: Start) -> None:
         container = self._container(action.name)
+        if problem := await self._reservation.before_start(pod):
+            self._fail(action.name, "ContainerCreating", problem, pod_reservation.RETRY_S)
+            self.wake()
+            return
         try:
             container_id = await self._starter.start(pod, container, action)
         except Stopped:

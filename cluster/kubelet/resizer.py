@@ -52,11 +52,18 @@ class Resizer:
         if self.allocated is not None and name in self.allocated.unenforced():
             self._keep(self.allocated.enforced(name))
 
-    def allot(self, pod: Object) -> bool:
-        """Whether the pod is given something else from now on."""
+    def is_requested(self, pod: Object) -> bool:
+        """Return whether the pod requests other resources than it has been allocated."""
+        return self.allocated is not None and resizing.is_asked(pod, self.allocated)
+
+    def allot(self, pod: Object, refusal: tuple[str, str] | None = None) -> bool:
+        """Allocate what the pod requests, unless the node or `refusal` forbids it.
+
+        Return whether the allocation or the reason for deferring it has changed.
+        """
         if self.allocated is None:
             return False
-        refusal = self._refusal(pod) if resizing.is_asked(pod, self.allocated) else None
+        refusal = (self._refusal(pod) or refusal) if self.is_requested(pod) else None
         old, new = self.allocated, resizing.give(pod, self.allocated, refusal)
         if new == old:
             return False

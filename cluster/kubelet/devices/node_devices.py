@@ -112,6 +112,13 @@ class NodeDevices:
             )
         return spec
 
+    def has_cdi_device(self, name: str) -> bool:
+        try:
+            cdi.find(cdi_specs.read(self._cdi_folders), [name])
+        except cdi.UnknownDevices:
+            return False
+        return True
+
     def apply(
         self, spec: ContainerSpec, hooks: Collection[str]
     ) -> tuple[ContainerSpec, Sequence[str]]:

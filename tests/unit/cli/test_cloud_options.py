@@ -65,3 +65,13 @@ def test_settings_are_those_of_the_provider(tmp_path: Path) -> None:
     for provider, said in (("ray", "there is idleSeconds"), ("local", "local has no settings")):
         with pytest.raises(CommandError, match=said):
             settings_files.cloud(str(path), provider)
+
+
+@pytest.mark.parametrize(
+    ("option", "address", "shares"),
+    [(None, "", False), (None, "auto", True), (False, "auto", False), (True, "", True)],
+)
+def test_resources_are_shared_by_default_only_on_a_given_ray_cluster(
+    option: bool | None, address: str, shares: bool
+) -> None:
+    assert cloud.shares_resources({"share_resources": option, "ray_address": address}) == shares

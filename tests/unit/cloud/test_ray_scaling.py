@@ -46,6 +46,18 @@ def test_a_pod_fits_on_a_machine_that_has_what_it_requests() -> None:
     assert not scaling.fits(B, {"CPU": 1.0, "GPU": 1.0})
 
 
+def test_with_shared_resources_only_what_ray_has_left_counts() -> None:
+    assert scaling.fits(GPU, {"CPU": 2.0}, {"CPU": 2.0})
+    assert not scaling.fits(GPU, {"CPU": 2.0, "GPU": 1.0}, {"CPU": 8.0})
+
+
+def test_demand_is_limited_by_the_nodes_that_may_be_added_but_has_every_shape() -> None:
+    pods = [*[pod(cpu="64")] * 100, *[pod(cpu="1")] * 100]
+    assert [bundle["CPU"] for bundle, _ in scaling.demand(pods, 4)] == [64, 64, 1, 1]
+    assert [bundle["CPU"] for bundle, _ in scaling.demand(pods, 1)] == [64, 1]
+    assert scaling.demand([], 4) == []
+
+
 def test_a_new_node_helps_only_pods_that_lack_nothing_but_room() -> None:
     picky = pod()
     picky["spec"]["nodeSelector"] = {"ray.io/accelerator-type": "L4"}

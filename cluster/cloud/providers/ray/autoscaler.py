@@ -1,20 +1,22 @@
-"""Nodes come with the pods that need them, and their machines are given back to Ray.
+"""Adds nodes for unschedulable pods, and removes idle nodes so that Ray can stop their hosts.
 
-Each added node is an actor of its own on a machine that had none. While there is no such machine,
-Ray's autoscaler is asked for one. Reasons of events are those of the cluster autoscaler.
+Each added node is an actor on a host that had no node. If no such host has room, Ray's autoscaler
+is asked for one. Events use the reasons of Kubernetes' cluster autoscaler.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Mapping, Sequence
 
+from actors.errors import HostUnavailable
 from actors.placement import Machine
 from cluster.cloud.interface import CloudContext, Object
 from cluster.cloud.providers.ray import scaling
 from cluster.cloud.providers.ray.adding import add_node
 from cluster.cloud.providers.ray.controller import MachinesController
-from cluster.cloud.providers.ray.scaling import START_S, Bundle
+from cluster.cloud.providers.ray.scaling import START_S
 from cluster.controllers.framework import Watch
 from cluster.controllers.nodes.node_lifecycle import index_by_node
 from cluster.controllers.storage.volume_protection import CLAIMS, VOLUMES, claims_of
@@ -35,16 +37,26 @@ class RayAutoscaler(MachinesController):
     look_s = 5.0
 
     def __init__(self, context: CloudContext) -> None:
+        from actors.hosts.ray_reservations import Demand
+
         super().__init__(context)
         self._idle_s = scaling.settings(context.config["cloud_config"])
         self._pods = self.informers.indexed("pods", "node", index_by_node)
         self._nodes = self.informers.of("nodes")
         self._busy_s: dict[str, float] = {}
         """When each added node was last seen with pods, or was first missed."""
-        self._asked: list[tuple[Bundle, dict[str, str]]] | None = None
+        self._demand = Demand()
 
     def watches(self) -> Sequence[Watch]:
         return [Watch(kind, lambda _obj: ()) for kind in ("pods", "nodes", CLAIMS, VOLUMES)]
+
+    async def background(self) -> None:
+        await super().background()
+        try:
+            await asyncio.Event().wait()
+        finally:  # This manager no longer leads, but its process may go on.
+            with contextlib.suppress(HostUnavailable):
+                await self._demand.set([], [])
 
     async def look(self) -> None:
         from actors.hosts import ray as ray_host
@@ -59,9 +71,9 @@ class RayAutoscaler(MachinesController):
                 await self._remove(node)
         waiting = scaling.waiting(self._pods.list())
         new = [node for node in added if scaling.is_new(node, self.clock.wall())]
-        if not waiting or new or await self._is_missing_one(actors):
-            await self._ask([])
-        elif len(actors) < self._growth.spec.max_nodes:
+        if not waiting or len(actors) >= self._growth.spec.max_nodes:
+            await self._demand.set([], [])
+        elif not new and not await self._is_missing_one(actors):
             await self._grow(waiting, actors)
 
     async def _is_missing_one(self, actors: Sequence[str]) -> bool:
@@ -79,18 +91,23 @@ class RayAutoscaler(MachinesController):
     async def _grow(self, waiting: Sequence[Object], actors: Sequence[str]) -> None:
         live, nodes = await self._instances.live(), self._nodes.list()
         used = [found for node in nodes if (found := self._instances.among(node, live))]
+        room = await self._demand.available() if self._growth.spec.share_resources else {}
         for machine in scaling.free_machines(live, used):
-            helped = [pod for pod in waiting if self._helps(machine, pod)]
+            free = room.get(machine.node_id)
+            helped = [pod for pod in waiting if self._helps(machine, free, pod)]
             if helped:
                 names = [*actors, *map(meta.name, nodes)]
                 name = await add_node(self._growth, machine, names, {ADDED: "true"})
                 self._tell(helped, f"{name} on {machine.host or machine.address}")
+                await self._demand.set([], [])  # Its groups may hold what the pods need there.
                 return
-        await self._ask([pod for pod in waiting if self._could_help(pod)])
+        pods = [pod for pod in waiting if self._could_help(pod)]
+        shapes = scaling.demand(pods, self._growth.spec.max_nodes - len(actors))
+        await self._demand.set(shapes, [machine.node_id for machine in live])
 
-    def _helps(self, machine: Machine, pod: Object) -> bool:
-        """Whether the pod could run on a node there."""
-        room = scaling.fits(machine, scaling.bundle(pod))
+    def _helps(self, machine: Machine, free: Mapping[str, float] | None, pod: Object) -> bool:
+        """Return whether the pod could run on a node there. `free`: see `scaling.fits`."""
+        room = scaling.fits(machine, scaling.bundle(pod), free)
         return room and scaling.helps(machine.labels, pod, self._volumes_of(pod))
 
     def _could_help(self, pod: Object) -> bool:
@@ -107,15 +124,6 @@ class RayAutoscaler(MachinesController):
             text = f"pod triggered scale-up: {where}"
             self.events.event(pod, "Normal", "TriggeredScaleUp", text)
 
-    async def _ask(self, pods: Sequence[Object]) -> None:
-        """Ray keeps the last request: it is taken back when nothing waits any more."""
-        from actors.hosts import ray_cluster
-
-        wanted = [(scaling.bundle(pod), scaling.label_selector(pod)) for pod in pods]
-        if self._asked != wanted:
-            await asyncio.to_thread(ray_cluster.request_resources, wanted)
-            self._asked = wanted
-
     def _is_over(self, node: Object) -> bool:
         name, now_s = meta.name(node), self.clock.now()
         is_new = scaling.is_new(node, self.clock.wall())
@@ -126,6 +134,7 @@ class RayAutoscaler(MachinesController):
     async def _remove(self, node: Object) -> None:
         """Closed to pods first; one that came in this moment keeps it."""
         from actors.hosts import ray as ray_host
+        from actors.hosts import ray_reservations
 
         name = meta.name(node)
         await self._close(node)
@@ -140,6 +149,7 @@ class RayAutoscaler(MachinesController):
         if machine is not None:
             folder = self._growth.spec.folder
             await asyncio.to_thread(ray_host.ask, machine, _REMOVE, folder, [name])
+        await asyncio.to_thread(ray_reservations.release_all, self._growth.spec.name, name)
         await self._forget(name)
 
     async def _end(self, name: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -33,12 +34,14 @@ class MachineNodes(MachinesController):
 
     async def look(self) -> None:
         from actors.hosts import ray as ray_host
+        from actors.hosts import ray_reservations
 
         picture = await ray_host.ask_supervisor(self._growth.spec.name, {"verb": "picture"})
         nodes = {name: entry["host"] for name, entry in picture.items() if entry["kind"] == "node"}
         for name in self._away.lost(away(picture), self.clock.now()):
             request = {"verb": "remove", "name": name}
             await ray_host.ask_supervisor(self._growth.spec.name, request)
+            await asyncio.to_thread(ray_reservations.release_all, self._growth.spec.name, name)
         failures = []
         for machine in without_node(await self._instances.live(), nodes.values()):
             try:

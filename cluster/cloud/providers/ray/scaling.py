@@ -6,15 +6,14 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from actors.placement import Machine, same
-from cluster.kubelet import node_object
-from cluster.machinery import meta, node_matching, node_selector, pod_amounts, quantity
+from cluster.kubelet import admission, node_object, ray_resources
+from cluster.machinery import meta, node_matching, node_selector
 from cluster.machinery.meta import Object
 
 Bundle = dict[str, float]
 """Amounts by Ray's names of resources."""
 
-OF_RAY = "ray.io/"
-_NAMES = {"cpu": "CPU", "memory": "memory"}
+_SHAPES_MAX = 50
 START_S, SETTLED_S = 900.0, 15.0
 """How long a node may take to start, as with the cluster autoscaler, and then to get pods."""
 _MEMORY_SHARE = 0.7
@@ -39,25 +38,30 @@ def _is_unschedulable(pod: Object) -> bool:
 
 
 def bundle(pod: Object) -> Bundle:
-    """What it requests, as Ray has it: `ray.io/GPU` is GPU, as on nodes."""
-    total = pod_amounts.of_containers(pod["spec"], _requests)
-    found = {}
-    for name, thousandths in total.items():
-        known = _NAMES.get(name) or name.removeprefix(OF_RAY) * name.startswith(OF_RAY)
-        if known and thousandths:
-            found[known] = thousandths / 1000
-    return found or {"CPU": 0.001}
+    """Return the pod's requests as a node would reserve them. Ray refuses an empty bundle."""
+    requests = ray_resources.reservable(admission.requests(pod))
+    return ray_resources.to_ray({name: n for name, n in requests.items() if n}) or {"CPU": 0.001}
 
 
-def _requests(container: Object) -> dict[str, int]:
-    given = (container.get("resources") or {}).get("requests") or {}
-    return {name: quantity.milli(text) for name, text in given.items()}
+def demand(pods: Iterable[Object], hosts_max: int) -> list[tuple[Bundle, dict[str, str]]]:
+    """Return the (bundle, host labels) pairs to ask Ray's autoscaler for.
+
+    Each pair starts at most one host, so `hosts_max` limits their number. Every shape gets at least
+    one pair, so that a shape that fits no host type does not block the others.
+    """
+    shapes: dict[str, list[tuple[Bundle, dict[str, str]]]] = {}
+    for pod in pods:
+        pair = bundle(pod), label_selector(pod)
+        shapes.setdefault(repr([sorted(part.items()) for part in pair]), []).append(pair)
+    chosen = list(shapes.values())[:_SHAPES_MAX]
+    each = max(1, hosts_max // max(1, len(chosen)))
+    return [pair for pairs in chosen for pair in pairs[:each]]
 
 
 def label_selector(pod: Object) -> dict[str, str]:
-    """What it wants of its machine that Ray knows, such as the type of its GPUs."""
+    """Return the part of the pod's node selector that Ray knows, such as the type of GPU."""
     wanted = pod["spec"].get("nodeSelector") or {}
-    return {name: value for name, value in wanted.items() if name.startswith(OF_RAY)}
+    return {name: value for name, value in wanted.items() if name.startswith(ray_resources.PREFIX)}
 
 
 def helps(labels: Mapping[str, str], pod: Object, volumes: Iterable[Object]) -> bool:
@@ -70,11 +74,11 @@ def helps(labels: Mapping[str, str], pod: Object, volumes: Iterable[Object]) -> 
     )
 
 
-def fits(machine: Machine, wanted: Bundle) -> bool:
-    """As far as Ray tells."""
-    has = dict(machine.resources)
-    has["memory"] = has.get("memory", 0) / _MEMORY_SHARE
-    return all(has.get(name, 0) >= amount for name, amount in wanted.items())
+def fits(machine: Machine, wanted: Bundle, free: Mapping[str, float] | None = None) -> bool:
+    """Return whether a host has room. `free`: what Ray has left there, if resources are shared."""
+    if free is None:
+        free = {**machine.resources, "memory": machine.resources.get("memory", 0) / _MEMORY_SHARE}
+    return all(free.get(name, 0) >= amount for name, amount in wanted.items())
 
 
 def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Machine]:

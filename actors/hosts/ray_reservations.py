@@ -1,0 +1,227 @@
+"""Reserves resources in Ray with placement groups, for processes that Ray does not run.
+
+A reservation is a detached placement group with one bundle, so it outlives the process that made
+it. Group names start with the cluster and the node: that is how a restarted kubelet, `raykube stop`
+and `raykube down` find them. Amounts use Ray's names and units.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, TypeVar
+
+import ray
+from ray.exceptions import RayError
+from ray.util.placement_group import PlacementGroup
+from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+
+from actors.errors import HostUnavailable
+from actors.hosts import ray_cluster
+
+T = TypeVar("T")
+Bundle = Mapping[str, float]
+Shape = tuple[Bundle, Mapping[str, str]]
+"""A bundle, and the labels that its host must have."""
+
+_NODE_ID = "ray.io/node-id"
+_PLACE_S = 2
+"""How long Ray may take to place a group before the host counts as full."""
+_CALL_S = 15.0
+_WORKER_S = 60.0
+"""How long Ray may take to start the worker that reports a GPU's ID."""
+
+
+class _Calls:
+    """Runs Ray's blocking calls in threads, with a timeout.
+
+    Without its head Ray blocks for minutes, and a call cannot be cancelled. No new call starts
+    while an abandoned one is running, so threads do not pile up and calls keep their order.
+    """
+
+    def __init__(self) -> None:
+        self._abandoned: asyncio.Future[Any] | None = None
+
+    async def run(self, call: Callable[[], T], timeout_s: float = _CALL_S) -> T:
+        """Raises HostUnavailable; the call may still take effect."""
+        if self._abandoned is not None and not self._abandoned.done():
+            raise HostUnavailable("Ray's head does not respond")
+        running = asyncio.get_running_loop().run_in_executor(None, call)
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await asyncio.shield(running)
+        except (RayError, OSError) as error:
+            cause = str(error).strip().rpartition("\n")[2]
+            text = f"a call to Ray failed: {cause}" if cause else "Ray's head does not respond"
+            raise HostUnavailable(text) from error
+        finally:
+            if not running.done():
+                self._abandoned = running
+                running.add_done_callback(lambda done: done.cancelled() or done.exception())
+
+
+class HostReservations:
+    """The reservations of one node, on the host of the calling Ray actor.
+
+    Every method raises HostUnavailable if Ray does not respond.
+    """
+
+    def __init__(self, cluster: str, node: str) -> None:
+        self._prefix = _prefix(cluster, node)
+        self._node_id = str(ray.get_runtime_context().get_node_id())
+        self._address = str(ray.util.get_node_ip_address())
+        self._calls = _Calls()
+
+    async def total(self) -> Bundle:
+        nodes = await self._calls.run(ray.nodes)
+        return dict(next(node for node in nodes if node["NodeID"] == self._node_id)["Resources"])
+
+    async def available(self) -> Bundle | None:
+        """Return what neither tasks, actors nor groups hold; None if Ray does not report it."""
+        return (await self._calls.run(available_by_host)).get(self._node_id)
+
+    async def groups(self) -> dict[str, Bundle]:
+        """Return this node's placed groups by ID, and remove the groups that hold nothing here."""
+        return await self._calls.run(self._groups)
+
+    def _groups(self) -> dict[str, Bundle]:
+        placed: dict[str, Bundle] = {}
+        for group, entry in _named(self._prefix):
+            if entry["state"] == "CREATED" and entry["bundles_to_node_id"][0] == self._node_id:
+                placed[group] = entry["bundles"][0]
+            else:
+                _remove(group)
+        return placed
+
+    async def reserve(self, bundle: Bundle) -> str | None:
+        """Return the ID of a new group, or None if the host does not have the resources free."""
+        return await self._calls.run(lambda: self._reserve(bundle))
+
+    def _reserve(self, bundle: Bundle) -> str | None:
+        # The label keeps Ray from moving the group to a restarted raylet, where it could get
+        # another GPU. Autoscaler v1 ignores labels: the address keeps it from adding hosts.
+        pin = ray_cluster.on(f"address={self._address}")["resources"]
+        group = ray.util.placement_group(
+            [{**bundle, **pin}],
+            name=self._prefix + secrets.token_hex(8),
+            lifetime="detached",
+            bundle_label_selector=[{_NODE_ID: self._node_id}],
+        )
+        if group.wait(_PLACE_S):
+            return str(group.id.hex())
+        ray.util.remove_placement_group(group)
+        return None
+
+    async def release(self, group: str) -> None:
+        await self._calls.run(lambda: _remove(group))
+
+    async def gpu_of(self, group: str) -> str:
+        """Return the ID of a group's GPU, as in CUDA_VISIBLE_DEVICES. Only tasks can ask for it."""
+
+        def ask() -> str:
+            inside = PlacementGroupSchedulingStrategy(_handle(group), 0)
+            task = _GPU_TASK.options(scheduling_strategy=inside).remote()
+            return str(ray.get(task, timeout=_WORKER_S))
+
+        return await self._calls.run(ask, _WORKER_S + _CALL_S)
+
+
+def _gpu_id() -> str:
+    return str(ray.get_gpu_ids()[0])
+
+
+_GPU_TASK = ray.remote(num_cpus=0, num_gpus=1, max_calls=0)(_gpu_id)  # 0: Ray reuses the worker.
+
+
+class Demand:
+    """Asks Ray's autoscaler for new hosts, with placement groups that no present host may take.
+
+    Unlike `request_resources`, each group counts separately and on top of what is in use, and the
+    user's own request stays in place. Ray removes the groups when the calling actor exits.
+    """
+
+    def __init__(self) -> None:
+        self._groups: list[tuple[Bundle, Mapping[str, str], PlacementGroup]] = []
+        self._calls = _Calls()
+
+    async def set(self, shapes: Collection[Shape], present: Collection[str]) -> None:
+        """Replace the demand. `present`: the IDs of Ray's live nodes."""
+        if shapes or self._groups:
+            await self._calls.run(lambda: self._set(shapes, present))
+
+    def _set(self, shapes: Collection[Shape], present: Collection[str]) -> None:
+        # If a host that Ray started for this demand turns out to be unusable, the next one would
+        # be unusable too. Leaving the groups on that host keeps Ray from starting more.
+        excluded = {*present} - {_host_of(group) for _, _, group in self._groups}
+        elsewhere = {_NODE_ID: f"!in({','.join(sorted(excluded))})"}
+        missing: list[Shape] = [(bundle, {**labels, **elsewhere}) for bundle, labels in shapes]
+        for entry in list(self._groups):
+            if entry[:2] in missing:
+                missing.remove(entry[:2])
+            else:
+                ray.util.remove_placement_group(entry[2])
+                self._groups.remove(entry)
+        for bundle, labels in missing:
+            group = ray.util.placement_group([dict(bundle)], bundle_label_selector=[dict(labels)])
+            self._groups.append((bundle, labels, group))
+
+    async def available(self) -> dict[str, Bundle]:
+        """Return the free resources by Ray's node ID, counting this demand's groups as free."""
+        return await self._calls.run(self._available)
+
+    def _available(self) -> dict[str, Bundle]:
+        free = available_by_host()
+        for bundle, _, group in self._groups:
+            if (host := _host_of(group)) in free:
+                more = {name: free[host].get(name, 0) + amount for name, amount in bundle.items()}
+                free[host] = {**free[host], **more}
+        return free
+
+
+def available_by_host() -> dict[str, Bundle]:
+    """Return the free resources by Ray's node ID.
+
+    Ray's public API has only the sum over all hosts. This function is a developer API; on a version
+    without it the result is empty, and a full host is noticed only when a reservation fails.
+    """
+    try:
+        from ray._private.state import available_resources_per_node
+    except ImportError:
+        return {}
+    return dict(available_resources_per_node())
+
+
+def release_all(cluster: str, node: str = "") -> None:
+    """Remove the reservations of a cluster or of one node. Call it after their pods have stopped.
+
+    Raises HostUnavailable.
+    """
+    try:
+        for group, _ in _named(_prefix(cluster, node)):
+            _remove(group)
+    except RayError as error:
+        raise HostUnavailable(f"failed to release reservations of {cluster}: {error}") from error
+
+
+def _prefix(cluster: str, node: str) -> str:
+    return f"raykube/{cluster}/{node}/" if node else f"raykube/{cluster}/"
+
+
+def _named(prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    for group, entry in ray.util.placement_group_table().items():
+        if entry["name"].startswith(prefix) and entry["state"] != "REMOVED":
+            yield group, entry
+
+
+def _handle(group: str) -> PlacementGroup:
+    return PlacementGroup(ray.PlacementGroupID(bytes.fromhex(group)))
+
+
+def _host_of(group: PlacementGroup) -> str:
+    """Return the ID of the Ray node with the group's bundle, or "" while the group is pending."""
+    return str(ray.util.placement_group_table(group)["bundles_to_node_id"][0])
+
+
+def _remove(group: str) -> None:
+    ray.util.remove_placement_group(_handle(group))

@@ -1,0 +1,35 @@
+"""Pods and Ray tasks on a real Ray cluster with fake GPUs. The steps are in scenarios.py."""
+
+from __future__ import annotations
+
+import os
+import random
+
+import pytest
+from ray_machines import NEEDS
+from shared_host import HERE, isolated
+
+pytestmark = [*NEEDS, pytest.mark.more, pytest.mark.timeout(1200)]
+
+
+def run(*arguments: str) -> None:
+    assert isolated(str(HERE / "scenarios.py"), *arguments) == 0, "see the captured output"
+
+
+def test_pods_and_ray_tasks_share_one_account() -> None:
+    run("sharing")
+
+
+def test_running_pods_do_not_depend_on_rays_head() -> None:
+    run("head_loss")
+
+
+def test_no_resource_has_two_owners_under_churn() -> None:
+    seed = os.environ.get("RAYKUBE_SEED") or str(random.randrange(10**6))
+    print(f"RAYKUBE_SEED={seed}")
+    run("churn", seed, "240")
+
+
+@pytest.mark.parametrize("option", ["--share-resources", "--no-share-resources"])
+def test_rays_autoscaler_starts_and_stops_hosts_for_pods(option: str) -> None:
+    run("autoscaling", option)

@@ -1,0 +1,71 @@
+"""Measures the pod startup latency that reserving in Ray adds.
+
+usage: scripts/bench reservations [--pairs 60]
+
+Two one-node clusters run on one Ray head, with and without --share-resources. Each pair starts one
+pod on each, in alternating order. Latency is the time from the create request until a watch reports
+the pod Running. It needs root.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import statistics
+import sys
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parents[1] / "behaviour/ray_resources"))
+
+import shared_host
+from figures import tell
+from kubernetes import watch
+from patience import eventually
+from shared_host import NAMESPACE, Cluster, pod
+
+
+def start_ms(cluster: Cluster, name: str, requests: dict[str, str]) -> float:
+    listing = cluster.core.list_namespaced_pod
+    version = listing(NAMESPACE).metadata.resource_version
+    began_s = time.perf_counter()
+    cluster.create(pod(name, ["sleep", "3000"], requests))
+    for event in watch.Watch().stream(listing, NAMESPACE, resource_version=version):
+        if event["raw_object"]["status"]["phase"] == "Running":
+            break
+    elapsed_s = time.perf_counter() - began_s
+    cluster.delete(name, grace_s=0)
+    eventually(lambda: not shared_host.reservations())
+    time.sleep(0.3)  # Keep the teardown of this pod out of the next measurement.
+    return elapsed_s * 1000
+
+
+def measure(pairs: int) -> None:
+    shared_host.start_ray("--num-cpus=2", "--num-gpus=1")
+    with (
+        shared_host.cluster("--nodes=1", "--share-resources", name="on") as on,
+        shared_host.cluster("--nodes=1", "--no-share-resources", name="off") as off,
+    ):
+        usual = {"cpu": "100m", "memory": "64Mi"}
+        for kind, requests in (("cpu", usual), ("gpu", usual | {"ray.io/GPU": "1"})):
+            times: dict[Cluster, list[float]] = {on: [], off: []}
+            for number in range(pairs):
+                for cluster in (on, off) if number % 2 else (off, on):
+                    times[cluster].append(start_ms(cluster, f"{kind}-{number}", requests))
+            added = [one - other for one, other in zip(times[on], times[off], strict=True)]
+            tell(
+                f"median start of a {kind} pod; peer: without sharing", "ms",
+                statistics.median(times[on]), statistics.median(times[off]),
+                median_added_ms=round(statistics.median(added), 1),
+                first_added_ms=round(added[0]), load=round(os.getloadavg()[0], 1),
+            )  # fmt: skip
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--pairs", type=int, default=60)
+    parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if not options.inside:
+        sys.exit(shared_host.isolated(os.path.abspath(__file__), "--inside", *sys.argv[1:]))
+    measure(options.pairs)

@@ -1,0 +1,225 @@
+"""A node's reservations, in virtual time. tests/behaviour/ray_resources runs them on a real Ray."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import itertools
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from actors.errors import HostUnavailable
+from actors.seams.clock import SystemClock
+from actors.simulation.loop import VirtualLoop
+from cluster.kubelet import pod_reservation, ray_resources
+from cluster.kubelet.ray_resources import GPU
+from cluster.kubelet.reservations import HostFull, NotReserved, Reservations
+from cluster.kubelet.runtimes.base import ContainerSpec
+
+Bundle = Mapping[str, float]
+TOTAL = {"CPU": 4.0, "memory": 1024.0, "GPU": 3.0}
+
+
+class LoopClock(SystemClock):
+    def now(self) -> float:
+        return asyncio.get_running_loop().time()
+
+
+class Host:
+    """Ray on one host. Groups whose ID starts with "task" belong to Ray's tasks."""
+
+    def __init__(self, directory: Path) -> None:
+        self.held: dict[str, Bundle] = {}
+        self.devices: dict[str, str] = {}
+        self.lost: list[tuple[str, str]] = []
+        self.is_down = self.loses_responses = False
+        self._directory, self._numbers = directory, itertools.count()
+        self._kubelet: Reservations | None = None
+
+    async def new_kubelet(self, *running: str) -> Reservations:
+        await self.stop()
+        self._kubelet = Reservations(
+            self, LoopClock(), str(self._directory), lambda *lost: self.lost.append(lost)
+        )
+        await self._kubelet.start(running.__contains__)
+        return self._kubelet
+
+    async def stop(self) -> None:
+        if self._kubelet is not None:
+            await self._kubelet.stop()
+
+    async def settled(self, name: str) -> float:
+        await asyncio.sleep(10)
+        return sum(bundle.get(name, 0) for bundle in (await self.groups()).values())
+
+    def take(self, owner: str, bundle: Bundle) -> None:
+        self.held[owner] = bundle
+        if "GPU" in bundle:
+            taken = {self.devices.get(each) for each in self.held}
+            self.devices[owner] = min({"0", "1", "2"} - taken)
+
+    async def _call(self) -> None:
+        await asyncio.sleep(0.01)
+        if self.is_down:
+            raise HostUnavailable("no head")
+
+    async def total(self) -> Bundle:
+        return TOTAL
+
+    async def available(self) -> Bundle:
+        await self._call()
+        return {n: a - sum(b.get(n, 0) for b in self.held.values()) for n, a in TOTAL.items()}
+
+    async def groups(self) -> dict[str, Bundle]:
+        await self._call()
+        return {group: b for group, b in self.held.items() if not group.startswith("task")}
+
+    async def reserve(self, bundle: Bundle) -> str | None:
+        free = await self.available()
+        if any(amount > free.get(name, 0) for name, amount in bundle.items()):
+            return None
+        self.take(group := f"group-{next(self._numbers)}", bundle)
+        if self.loses_responses:
+            raise HostUnavailable("timeout")
+        return group
+
+    async def release(self, group: str) -> None:
+        await self._call()
+        del self.held[group]
+
+    async def gpu_of(self, group: str) -> str:
+        await self._call()
+        return self.devices[group]
+
+
+def on_host(test: Callable[[Host, Reservations], Awaitable[None]]) -> Callable[[Path], None]:
+    async def main(host: Host) -> None:
+        try:
+            await test(host, await host.new_kubelet())
+        finally:
+            await host.stop()
+
+    def run(tmp_path: Path) -> None:
+        loop = VirtualLoop()
+        try:
+            loop.run_until_complete(main(Host(tmp_path)))
+        finally:
+            loop.close()
+
+    return run
+
+
+@on_host
+async def test_what_tasks_hold_is_refused_and_a_refusal_keeps_nothing(host, node) -> None:
+    host.take("task", {"GPU": 1})  # The node's last sample does not show this task yet.
+    with pytest.raises(HostFull, match=GPU):
+        await node.reserve("a", {"cpu": 1000, GPU: 3})
+    assert (await host.settled("CPU"), await host.settled("GPU")) == (0, 0)
+    assert node.held_by_others == {GPU: 1}
+    await node.reserve("a", {"cpu": 1000, GPU: 2, "ephemeral-storage": 5, "example.com/fpga": 1})
+    assert node.gpus("a") == ["1", "2"]
+    with pytest.raises(HostFull, match="typo"):
+        await node.reserve("b", {"ray.io/typo": 1})
+
+
+@on_host
+async def test_a_shrunk_pod_is_covered_at_all_times_and_pods_reuse_its_surplus(host, node) -> None:
+    await node.reserve("a", {"cpu": 3000})
+    host.take("task", {"CPU": 1})
+    node.shrink("a", {"cpu": 1000})
+    assert await host.settled("CPU") == 3, "the host has no room for the smaller group"
+    await node.reserve("b", {"cpu": 2000})
+    node.release("b")
+    del host.held["task"]
+    assert await host.settled("CPU") == 1
+
+
+@on_host
+async def test_restarts_and_releases_do_not_wait_for_the_head(host, node) -> None:
+    await node.reserve("a", {"cpu": 1000, GPU: 1})
+    host.is_down = True
+    await node.reserve("a", {"cpu": 1000, GPU: 1})
+    with pytest.raises(NotReserved, match="no head"):
+        await node.reserve("b", {"cpu": 1000})
+    node.release("a")
+    await asyncio.sleep(10)
+    host.is_down = False
+    assert (await host.settled("CPU"), host.held) == (0, {})
+
+
+@on_host
+async def test_a_group_whose_response_was_lost_is_removed(host, node) -> None:
+    host.loses_responses = True
+    with pytest.raises(NotReserved):
+        await node.reserve("a", {"cpu": 1000})
+    assert host.held
+    assert await host.settled("CPU") == 0
+
+
+@on_host
+async def test_a_new_kubelet_keeps_claimed_groups_and_removes_the_others(host, node) -> None:
+    await node.reserve("a", {"cpu": 1000, GPU: 1})
+    before = dict(host.held)
+    host.take("unsaved-cpu", {"CPU": 2})
+    host.take("unsaved-gpu", {"GPU": 1})
+    node = await host.new_kubelet()
+    await host.settled("CPU")
+    assert (host.held, node.gpus("a")) == (before, ["0"])
+
+
+@on_host
+async def test_after_a_restart_of_ray_running_pods_get_their_own_gpus_back(host, node) -> None:
+    for uid in ("robbed", "stopped", "running"):
+        await node.reserve(uid, {"cpu": 1000, GPU: 1})
+    host.held.clear()
+    host.take("task", {"GPU": 1})
+    node = await host.new_kubelet("robbed", "running")
+    assert (await host.settled("CPU"), node.uids()) == (2, {"robbed", "running"})
+    assert set(host.lost) == {("robbed", "0")}
+    node.release("robbed")
+    assert await host.settled("GPU") == 1
+    assert [host.devices[g] for g in await host.groups() if g in host.devices] == ["2"]
+
+
+def test_amounts_survive_rays_floating_point_numbers() -> None:
+    for millicores in range(1, 5000):
+        amounts = {"cpu": millicores, "memory": 3 << 40, GPU: 2}
+        assert ray_resources.from_ray(ray_resources.to_ray(amounts)) == amounts
+
+
+def container(name: str, gpus: int, **more: str) -> dict[str, Any]:
+    return {"name": name, "resources": {"requests": {GPU: str(gpus)}}, **more}
+
+
+POD = {
+    "spec": {
+        "initContainers": [container("sidecar", 1, restartPolicy="Always"), container("init", 2)],
+        "containers": [container("a", 2), container("none", 0), container("b", 1)],
+    }
+}
+
+
+def test_containers_that_run_together_get_different_gpus() -> None:
+    gpus = functools.partial(ray_resources.gpus_of_container, POD, gpus="0123")
+    names = ("sidecar", "init", "a", "none", "b", "ephemeral")
+    assert [gpus(name) for name in names] == ["0", "23", "12", "", "3", ""]
+
+
+def test_a_container_cannot_override_its_gpus_and_gets_the_driver_by_cdi() -> None:
+    node: Any = SimpleNamespace(
+        reservations=SimpleNamespace(capacity={GPU: 4}, gpus=lambda _uid: "0123"),
+        devices=SimpleNamespace(uids=set, has_cdi_device=lambda _name: True),
+    )
+
+    def given(name: str, **env: str) -> tuple[str, list[str]]:
+        fields = {"attempt": 0, "container_id": "", "command": [], "log_path": ""}
+        spec = ContainerSpec(pod_uid="u", name=name, env=env, **fields)
+        spec = pod_reservation.with_gpus(node, POD, spec)
+        return spec.env["CUDA_VISIBLE_DEVICES"], list(spec.cdi_devices)
+
+    assert given("a", CUDA_VISIBLE_DEVICES="0") == ("1,2", ["nvidia.com/gpu=all"])
+    assert given("none") == ("", [])
