@@ -8,10 +8,15 @@ from cluster.machinery.status import ApiError
 
 
 async def patch_status(client: Client, pod: Object, status: Object) -> Object:
-    """Merge it into the status of this very pod; the pod as it is then. Raises ApiError, with the
-    code 409 if another one has its name.
+    """Merge `status` into the pod's status and return the pod.
+
+    Raises ApiError, with code 409 if another pod has the name now.
     """
     metadata = pod["metadata"]
+    if conditions := status.get("conditions"):
+        # A patch merges conditions by field, so an outdated reason must be removed explicitly.
+        cleared = {"reason": None, "message": None}
+        status = status | {"conditions": [c if "$patch" in c else cleared | c for c in conditions]}
     patch = {"metadata": {"uid": metadata["uid"]}, "status": status}
     where = metadata["name"], patch, metadata["namespace"]
     return await client.patch("pods", *where, kind="strategic", subresource="status")

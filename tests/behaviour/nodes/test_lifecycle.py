@@ -412,6 +412,7 @@ def test_a_probe_that_succeeds_leaves_the_container_alone(pods: Node, name: str)
 def test_readiness_waits_for_its_initial_delay(pods: Node) -> None:
     pod = pods.until("late", lambda p: state(p)["ready"])
     (ready,) = [c for c in pod["status"]["conditions"] if c["type"] == "Ready"]
+    assert not ready.keys() & {"reason", "message"}
     assert ready["lastTransitionTime"] > state(pod)["running"]["startedAt"]
     assert state(pod)["restarts"] == 0
 
