@@ -147,9 +147,13 @@ def test_the_body_limit_applies_to_http2(site: Site) -> None:
         )
         return done.stdout
 
+    def rejection(option: str) -> str:
+        """Repeat if curl reports no status: it does so when a stream is reset while it sends."""
+        return eventually(lambda: status(option, size=2000).replace("000", ""))
+
     assert status() == "200"
-    assert status("-d@-", size=2000) == "413"
-    assert status("-T-", size=2000) == "411"
+    assert rejection("-d@-") == "413"
+    assert rejection("-T-") == "411"
 
 
 def test_a_large_body_is_rejected_and_an_unknown_annotation_is_reported(site: Site) -> None:
