@@ -103,6 +103,16 @@ def _tell_unseen(task: asyncio.Future[Any]) -> None:
         _report("work", "beside other work", error)
 
 
+async def wait_for(work: Awaitable[T], timeout_s: float | None) -> T:
+    """Await `work`, or cancel it and raise TimeoutError. Use this instead of `asyncio.wait_for`.
+
+    On Python 3.11 that function discards a cancellation that arrives as the work completes. The
+    cancelled task then keeps running, and `end` never returns.
+    """
+    async with asyncio.timeout(timeout_s):
+        return await work
+
+
 async def end(*tasks: asyncio.Future[Any]) -> None:
     """Cancel them and wait until they have ended, however they do."""
     for task in tasks:

@@ -12,6 +12,8 @@ import os
 import signal
 from collections.abc import Sequence
 
+from actors.tasks import wait_for
+
 MOUNT_S = 30.0
 _ANSWER_S = 5.0
 _DEATH_S = 1.0
@@ -49,7 +51,7 @@ async def run(*command: str, timeout_s: float) -> str:
         start_new_session=True,
     )
     try:
-        out, err = await asyncio.wait_for(process.communicate(), timeout_s)
+        out, err = await wait_for(process.communicate(), timeout_s)
     except TimeoutError:
         text = f"{command[0]}: the server did not answer in {timeout_s:.0f} s"
         raise TimeoutError(text) from None
@@ -67,4 +69,4 @@ async def _end(process: asyncio.subprocess.Process) -> None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(process.wait(), _DEATH_S)
+            await wait_for(process.wait(), _DEATH_S)

@@ -18,6 +18,7 @@ import uvloop
 
 from actors import collector
 from actors.seams import Seams, system_seams
+from actors.tasks import wait_for
 from raftstore.gateway.server import Gateway
 from raftstore.member import Member
 
@@ -41,7 +42,7 @@ async def run(config_path: str, seams: Seams | None = None) -> int:
     print(f"serving {member.address}", flush=True)
     while not stopping.is_set() and not member.failed:
         try:
-            await asyncio.wait_for(stopping.wait(), CHECK_S)
+            await wait_for(stopping.wait(), CHECK_S)
         except TimeoutError:
             continue
     if member.failed:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from urllib.parse import urlencode
 
 from actors.seams import Seams
+from actors.tasks import wait_for
 from actors.tls import client_context
 from cluster.client.connection import Connection, ConnectionLost
 
@@ -61,7 +61,7 @@ class KubeletClient:
             host, port, Connection, tls=self.tls, server_name=host
         )
         try:
-            _, connection = await asyncio.wait_for(connecting, CONNECT_TIMEOUT_S)
+            _, connection = await wait_for(connecting, CONNECT_TIMEOUT_S)
         except (OSError, TimeoutError) as error:
             raise KubeletError(f"dial tcp {host}:{port}: {error or 'timed out'}") from error
         assert isinstance(connection, Connection)
@@ -71,7 +71,7 @@ class KubeletClient:
 async def _status(connection: Connection, request: str) -> int:
     try:
         connection.send(request.encode())
-        status, _ = await asyncio.wait_for(connection.head(), HEAD_TIMEOUT_S)
+        status, _ = await wait_for(connection.head(), HEAD_TIMEOUT_S)
     except TimeoutError:
         raise KubeletError("the kubelet did not answer in time") from None
     except ConnectionLost:

@@ -10,7 +10,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from actors.tasks import alongside
+from actors.tasks import alongside, wait_for
 from cluster.chaos import experiment as experiments
 from cluster.chaos.execution import Request
 from cluster.chaos.runner import Tell
@@ -77,7 +77,7 @@ async def run(client: Client, obj: Object, perform: Perform, *, allow_commands: 
     except asyncio.CancelledError:
         with contextlib.suppress(TimeoutError):
             status = {"phase": UNDECIDED, "reasons": [ABANDONED]}
-            await asyncio.wait_for(_set_status(client, obj, status), EVENTS_S)
+            await wait_for(_set_status(client, obj, status), EVENTS_S)
         raise
     await _set_status(client, obj, status)
 
@@ -159,6 +159,6 @@ async def _recorder(client: Client) -> AsyncIterator[EventRecorder]:
     try:
         yield events
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(events.flush(), EVENTS_S)
+            await wait_for(events.flush(), EVENTS_S)
     finally:
         await events.stop()

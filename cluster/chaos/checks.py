@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import urlsplit
 
+from actors.tasks import wait_for
 from cluster.chaos.experiment import Check
 from cluster.chaos.probes import probe
 from cluster.client import Client
@@ -154,7 +155,7 @@ class CheckMonitor:
 
     async def _sleep(self, seconds: float) -> None:
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._finishing.wait(), max(0.0, seconds))
+            await wait_for(self._finishing.wait(), max(0.0, seconds))
 
     async def finish(self, within_s: float) -> None:
         """Wait until the check holds again, but at least long enough for the necessary probes."""
@@ -167,7 +168,7 @@ class CheckMonitor:
             if time.monotonic() - started_s > limit_s:
                 return
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._holds.wait(), QUICK_S)
+                await wait_for(self._holds.wait(), QUICK_S)
 
 
 def not_holding(histories: Iterable[CheckHistory]) -> Iterator[str]:

@@ -12,7 +12,7 @@ from typing import Any
 
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
-from actors.tasks import Tasks, alongside, end
+from actors.tasks import Tasks, alongside, end, wait_for
 from cluster.chaos import checks, cleanup, evidence, pods, targets, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.checks import CheckMonitor
@@ -307,12 +307,12 @@ class Runner:
         await wait_until(lambda: self._recovery.took_s is not None)
         seen.whole_after_s = self._recovery.took_s
         with contextlib.suppress(TimeoutError, StoreError):
-            await asyncio.wait_for(workloads.complete(), SETTLE_S)
+            await wait_for(workloads.complete(), SETTLE_S)
         await wait_until(lambda: not any(unsettled()))
         await asyncio.gather(*(m.finish(deadline_s - time.monotonic()) for m in self.monitors))
         if self._load:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._load.catch_up(), SETTLE_S)
+                await wait_for(self._load.catch_up(), SETTLE_S)
         seen.ended_s = time.monotonic()
         for monitor in self.monitors:
             monitor.history.close(self.now())

@@ -14,7 +14,7 @@ from actors.component import Config, Health
 from actors.injection import Fault
 from actors.seams import Seams
 from actors.settings import read
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.kubelet import (
     configuration,
@@ -407,7 +407,7 @@ class Kubelet:
     async def _begin(self) -> None:
         """Pods are touched only once the API has said which there are."""
         with contextlib.suppress(TimeoutError):  # pods do not wait for services for ever
-            await asyncio.wait_for(self._services.synced(), _SHORT_WAIT_S)
+            await wait_for(self._services.synced(), _SHORT_WAIT_S)
         await self._pods.synced()
         known = {pod["metadata"]["uid"] for pod in self._pods.list()}
         for uid in self._here() - known - set(self._statics.pods):

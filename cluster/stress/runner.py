@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from actors.seams import system_seams
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.chaos.history import Call
 from cluster.chaos.verdict import Observed, Row
 from cluster.client import Client, ClientConfig, ClientError, Informer
@@ -62,7 +62,7 @@ async def _play(
     workload: Workload, informer: Informer, session: Session, tasks: Tasks, say: Say
 ) -> None:
     try:
-        await asyncio.wait_for(informer.synced(), REQUEST_S)
+        await wait_for(informer.synced(), REQUEST_S)
         await workload.play(session, tasks, say)
     except* (Aborted, ValueError, ApiError, ClientError, TimeoutError) as group:
         error: BaseException = group

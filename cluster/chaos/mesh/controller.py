@@ -9,7 +9,7 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Sequence
 
-from actors.tasks import Tasks, end
+from actors.tasks import Tasks, end, wait_for
 from cluster.chaos import execution, runs
 from cluster.chaos.mesh import api, definitions
 from cluster.chaos.mesh.objects import Objects
@@ -153,7 +153,7 @@ async def _report_all(folder: str, objects: Objects) -> None:
 async def _bounded(obj: Object, work: Awaitable[None]) -> None:
     """The next poll repeats a sync that fails."""
     try:
-        await asyncio.wait_for(work, SYNC_S)
+        await wait_for(work, SYNC_S)
     except (ApiError, ClientError, TimeoutError) as error:
         if not (isinstance(error, ApiError) and error.code in (404, 409)):
             log.warning("failed to sync %s %s: %r", obj["kind"], meta.key(obj), error)

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from actors.injection import Evidence
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.kubelet.faults import helpers
 from cluster.kubelet.faults.helpers.serving import MESSAGE_BYTES_MAX
 from cluster.kubelet.runtimes.helpers import bundle
@@ -96,7 +96,7 @@ class _Helper:
         rules = {key: rule.settings for key, rule in self.rules.items() if key != without}
         self._link.send(json.dumps(rules).encode())
         try:
-            response = await asyncio.wait_for(self._response, _RESPONSE_TIMEOUT_S)
+            response = await wait_for(self._response, _RESPONSE_TIMEOUT_S)
         except TimeoutError:
             raise OSError(f"the helper did not respond within {_RESPONSE_TIMEOUT_S:g} s") from None
         if response["error"]:
@@ -106,7 +106,7 @@ class _Helper:
     async def stop(self) -> None:
         with contextlib.suppress(OSError):  # Includes the timeout.
             self._link.shutdown(socket.SHUT_WR)
-            await asyncio.wait_for(self.exited.wait(), _RESPONSE_TIMEOUT_S)
+            await wait_for(self.exited.wait(), _RESPONSE_TIMEOUT_S)
 
 
 class HelperPool:

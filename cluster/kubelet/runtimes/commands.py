@@ -11,7 +11,7 @@ import struct
 from collections.abc import Sequence
 
 from actors import syscalls
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from cluster.kubelet.runtimes.base import ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.descriptors import Sink, Source, readable
 from cluster.kubelet.runtimes.helpers import attachments, session, streams, terminal
@@ -69,7 +69,7 @@ class Command:
         try:
             with contextlib.suppress(OSError):  # TimeoutError included.
                 self._link.shutdown(socket.SHUT_WR)
-                await asyncio.wait_for(self._exited.wait(), _END_TIMEOUT_S)
+                await wait_for(self._exited.wait(), _END_TIMEOUT_S)
         finally:
             asyncio.get_running_loop().remove_reader(self._link.fileno())
             self._link.close()

@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any
 
 from actors import syscalls
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from actors.version import VERSION
 from cluster.kubelet.cgroups.limits import UNLIMITED_GROUP
 from cluster.kubelet.cgroups.resources import container_limits
@@ -557,7 +557,7 @@ class ProcessRuntime:
         if ended is None:
             return True
         try:
-            await asyncio.wait_for(ended.wait(), timeout_s)
+            await wait_for(ended.wait(), timeout_s)
         except TimeoutError:
             return False
         return True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import Callable, Coroutine
@@ -15,7 +16,7 @@ from actors.component import ActorSpec, ComponentSpec, Health
 from actors.group import ComponentGroup
 from actors.seams import Seams, system_seams
 from actors.simulation.loop import VirtualLoop
-from actors.tasks import Tasks, alongside
+from actors.tasks import Tasks, alongside, end, wait_for
 
 
 class LoopClock:
@@ -162,6 +163,28 @@ def test_a_loop_goes_on_when_only_what_it_waited_for_was_cancelled() -> None:
         assert len(starts) == 2
         await tasks.stop()
         assert task.cancelled()
+
+    run(test)
+
+
+@pytest.mark.parametrize("turns", range(4))
+def test_a_task_that_is_cancelled_as_its_wait_completes_still_ends(turns: int) -> None:
+    async def test() -> None:
+        event, continued = asyncio.Event(), []
+
+        async def loop() -> None:
+            await wait_for(event.wait(), 60)
+            with contextlib.suppress(TimeoutError):
+                await wait_for(asyncio.Event().wait(), 60)
+            continued.append(True)
+
+        task = asyncio.create_task(loop())
+        await asyncio.sleep(1)
+        event.set()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await end(task)
+        assert not continued
 
     run(test)
 
