@@ -75,7 +75,12 @@ class Repairs:
     async def _run(self, command: tuple[str, ...], environment: Mapping[str, str]) -> None:
         log.warning("repair begins: %s", " ".join(command))
         program = await asyncio.create_subprocess_exec(
-            sys.executable, *command, stdout=PIPE, stderr=STDOUT, env={**os.environ, **environment}
+            sys.executable,
+            "-P",
+            *command,
+            stdout=PIPE,
+            stderr=STDOUT,
+            env={**os.environ, **environment},
         )
         try:
             output, _ = await program.communicate()

@@ -17,6 +17,7 @@ import threading
 import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
@@ -43,6 +44,7 @@ log = logging.getLogger(__name__)
 
 SUPERVISOR = "supervisor"
 _ASK_TIMEOUT_S = 60.0
+_SHIPPED_AT_ONCE = 16
 _KILL_TIMEOUT_S = 20.0
 _LOOK_S = 2.0
 """How often to see whether the machine of an actor that does not start is still there."""
@@ -158,11 +160,10 @@ class RayActor:
 
     async def _kill_elsewhere(self) -> None:
         """A paused process would not obey Ray. A machine that does not answer has lost it."""
-        end = ray.remote(ray_process.end_here).options(
-            num_cpus=0, max_retries=0, label_selector=self._place.label
-        )
-        with contextlib.suppress(RayError, TimeoutError):
+        with contextlib.suppress(RayError, HostUnavailable, TimeoutError):
             async with asyncio.timeout(_KILL_TIMEOUT_S):
+                there = await asyncio.to_thread(ray_cluster.on, self._place.pin)
+                end = ray.remote(ray_process.end_here).options(num_cpus=0, max_retries=0, **there)
                 await end.remote(self._place)
 
 
@@ -192,6 +193,7 @@ class RayHost:
     async def spawn(self, spec: ActorSpec) -> RayActor:
         """While the machine of an actor is away, Ray would wait for it without a word."""
         await _look_for(spec.host)
+        there = await asyncio.to_thread(ray_cluster.on, spec.host)
         handle = self._shell.options(
             name=spec.name,
             namespace=self._namespace,
@@ -200,7 +202,7 @@ class RayHost:
             num_cpus=0,
             max_restarts=0,
             max_task_retries=0,
-            **ray_cluster.on(spec.host),
+            **there,
         ).remote(spec)
         place = handle.__ray_call__  # also of an actor that an older version started
         call = _call(place, ray_process.own_place)
@@ -417,11 +419,13 @@ def ask_each(machines: Sequence[Machine], function: str, *arguments: Any) -> lis
 
 def ask_apart(function: str, asked: Sequence[tuple[Machine, Sequence[Any]]]) -> list[Any]:
     """As `ask_each`, with arguments of its own for each machine."""
+    with ThreadPoolExecutor(_SHIPPED_AT_ONCE) as pool:
+        places = list(pool.map(ray_cluster.on, [machine.pin for machine, _ in asked]))
     calls = [
         ray.remote(_call_by_name)
-        .options(num_cpus=0, max_retries=0, **ray_cluster.on(machine.pin))
+        .options(num_cpus=0, max_retries=0, **place)
         .remote(function, arguments)
-        for machine, arguments in asked
+        for place, (_, arguments) in zip(places, asked, strict=True)
     ]
     return [_answer(machine, call) for (machine, _), call in zip(asked, calls, strict=True)]
 

@@ -15,7 +15,7 @@ import ray
 from ray.exceptions import RayError
 
 from actors.errors import HostUnavailable
-from actors.hosts import ray_version
+from actors.hosts import ray_shipping, ray_version
 
 _HEAD_TIMEOUT_S = 5.0
 _ONE_OF_MANY = 0.0001
@@ -23,12 +23,14 @@ _ONE_OF_MANY = 0.0001
 
 
 def on(pin: str) -> dict[str, Any]:
-    """Options that place an actor or task: see `Machine.pin`. Ray gives each machine a resource
-    that is named after its address."""
+    """Return the options that run raykube's code on a host: see `Machine.pin`.
+
+    Blocks, for a long time if raykube must be shipped to a new host. Raises HostUnavailable.
+    """
     key, _, value = pin.partition("=")
-    if key == "address":
-        return {"resources": {f"node:{value}": _ONE_OF_MANY}}
-    return {"label_selector": {key: value}} if value else {}
+    if key == "address":  # Ray gives each host a resource that is named after its address.
+        return {"resources": {f"node:{value}": _ONE_OF_MANY}, **ray_shipping.options(pin)}
+    return {"label_selector": {key: value}, **ray_shipping.options(pin)} if value else {}
 
 
 def head_address() -> str:

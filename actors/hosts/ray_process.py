@@ -27,9 +27,9 @@ class Place:
         return self.node_id == _own_node()
 
     @property
-    def label(self) -> dict[str, str]:
-        """Selects its machine."""
-        return {"ray.io/node-id": self.node_id}
+    def pin(self) -> str:
+        """Select the process's host: see `Machine.pin`."""
+        return f"ray.io/node-id={self.node_id}"
 
 
 def _own_node() -> str:

@@ -123,7 +123,8 @@ def kill(daemon: Daemon, for_s: float, end_file: str) -> None:
 
 def detach(module: str, *arguments: str) -> None:
     """Run a module in a process that is not a child, because Ray kills its workers' children."""
-    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", sys.executable, "-m", module, *arguments]
+    python = [sys.executable, "-P", "-m", module, *arguments]
+    shell = ["sh", "-c", '"$@" >/dev/null 2>&1 &', "sh", *python]
     subprocess.run(shell, check=True, process_group=0)
 
 

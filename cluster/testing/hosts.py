@@ -45,6 +45,8 @@ class Hosts:
 
     `disk` is a folder that is another one on each host. `settings`: of Ray, as environment.
     `labels`: whether each host has the label `host`. `off`: how many are to be powered on later.
+    `pythons`: the interpreters that run Ray on some hosts, by number, instead of this one.
+    `dashboard`: whether the head serves `ray job submit`, which needs `ray[default]`.
     """
 
     def __init__(
@@ -55,7 +57,10 @@ class Hosts:
         labels: bool = True,
         off: int = 0,
         folder: str = "",
+        pythons: Mapping[int, str] | None = None,
+        dashboard: bool = False,
     ) -> None:
+        self._pythons, self._dashboard = dict(pythons or {}), dashboard
         self._count, self._labels, self._off = count, labels, off
         self.settings = dict(settings)
         self._prefix = f"rk{secrets.token_hex(3)}"
@@ -201,10 +206,11 @@ class Hosts:
         if self._labels:
             options.append(f"--labels=host=h{number}")
         if number == 1:
-            options += ["--include-dashboard=false", f"--temp-dir={self.disk}/ray"]
+            options += [f"--include-dashboard={self._dashboard}", f"--temp-dir={self.disk}/ray"]
         wiring = json.dumps([self._switch, f"v{number}", self.disk])
         log = Path(self._folder) / f"h{number}.log"
-        starting = [sys.executable, "-m", "ray.scripts.scripts", "start", *options]
+        python = self._pythons.get(number, sys.executable)
+        starting = [python, "-P", "-m", "ray.scripts.scripts", "start", *options]
         with log.open("wb") as output:
             done = subprocess.run(
                 [*self.inside(number), *starting],

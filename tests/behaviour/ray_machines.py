@@ -31,19 +31,21 @@ class Machine:
         self._environment = hosts.environment | {"RAYKUBE_HOME": str(home)}
         self._kubeconfig = f"{home}/kubeconfig"
 
-    def run(self, *command: str, number: int = 0) -> str:
-        done = self.tried(*command, number=number)
+    def run(self, *command: str, number: int = 0, usual_s: float = 240) -> str:
+        done = self.tried(*command, number=number, usual_s=usual_s)
         assert done.returncode == 0, f"{command}: {done.stdout}\n{done.stderr}"
         return done.stdout
 
-    def tried(self, *command: str, number: int = 0) -> subprocess.CompletedProcess[str]:
+    def tried(
+        self, *command: str, number: int = 0, usual_s: float = 240
+    ) -> subprocess.CompletedProcess[str]:
         """Whatever comes of it."""
         return subprocess.run(
             [*self._hosts.inside(number or self._number), *command],
             env=self._environment,
             capture_output=True,
             text=True,
-            timeout=seconds(240),
+            timeout=seconds(usual_s),
         )
 
     def up(self, *options: str) -> None:

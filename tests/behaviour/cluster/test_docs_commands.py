@@ -37,6 +37,9 @@ PRINTS = {
 }
 # Which test runs a command like these, or why none does.
 ELSEWHERE = {
+    "tests/behaviour/test_ray_jobs.py": [
+        "ray job submit -- raykube up --ray-address auto --nodes auto",
+    ],
     "tests/behaviour/cluster/conftest.py": ["raykube up --wait 15m", "raykube up --retain"],
     "tests/behaviour/cluster/test_dual_stack.py": [
         "raykube up --cluster-cidr 10.244.0.0/16,fd00:10:244::/112 "

@@ -1,0 +1,154 @@
+"""Ships raykube, through Ray's `runtime_env`, to hosts that do not have this version installed.
+
+Ray deletes a package when no detached actor uses it any more, and loses it with its head. So each
+process that places an actor or a task uploads the package again if it is missing.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import platform
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import ray
+from ray.exceptions import GetTimeoutError, RayError
+from ray.experimental import internal_kv
+
+from actors.errors import HostUnavailable
+from actors.hosts import package, ray_head, ray_lean
+from actors.placement import Machine, find
+from actors.version import VERSION
+
+log = logging.getLogger(__name__)
+
+_INSPECT_S = 60.0
+_UNPACK_S = 300.0
+_INSTALLED, _SHIPPED = b"installed", b"shipped"
+_KEYS = b"raykube"
+"""The namespace in Ray's key-value store that records what each Ray node was found to need."""
+_COMPILED = ("uvloop", "orjson", "numpy", "cryptography.x509", "re2", "grpc")
+"""Importing these shows whether the package's compiled modules work on a host."""
+_uploading = threading.Lock()
+
+
+def options(pin: str) -> dict[str, Any]:
+    """Return the options with which an actor or task on this host can import raykube.
+
+    Blocks while a new host is inspected. Raises HostUnavailable if raykube cannot run there.
+    """
+    if ray_head.MARKER in os.environ:  # A private head runs from this installation.
+        return {}
+    hosts = [
+        Machine(node["NodeManagerAddress"], node["Labels"].get("host", ""), node["NodeID"], {})
+        for node in ray.nodes()
+        if node["Alive"]
+    ]
+    host = find(Machine.pinned(pin), hosts)
+    if host is None or not _needs_package(host):
+        return {}
+    return {"runtime_env": runtime_env()}
+
+
+def _needs_package(host: Machine) -> bool:
+    key = f"{VERSION}/{host.node_id}".encode()
+    known = internal_kv._internal_kv_get(key, namespace=_KEYS)
+    if known is None:
+        try:
+            found = _run(host, _inspector(), _INSPECT_S)
+        except RayError as error:
+            # The caller's own actor or task will report that the host does not respond.
+            log.warning("failed to inspect the installation on %s: %s", host.address, error)
+            return False
+        if found["version"] != VERSION:
+            _check_package(host, found)
+        known = _INSTALLED if found["version"] == VERSION else _SHIPPED
+        internal_kv._internal_kv_put(key, known, namespace=_KEYS)
+    return bool(known == _SHIPPED)
+
+
+def _inspector() -> Callable[[], dict[str, str]]:
+    """Return a nested function, which Ray pickles by value: the host may not have this module."""
+    packages, digest_file = package.PACKAGES, package.DIGEST_FILE
+
+    def inspect() -> dict[str, str]:
+        import importlib.util
+        import pathlib
+        import runpy
+
+        # Nothing is imported, because a module of that name may be a user's.
+        origins = [getattr(importlib.util.find_spec(name), "origin", None) for name in packages]
+        roots = {pathlib.Path(origin or "/").parent.parent for origin in origins}
+        root = roots.pop()
+        file = root / "actors" / "version.py"
+        # An unpacked package is inherited from the caller, and is not the host's installation.
+        is_installed = not roots and file.exists() and not (root / digest_file).exists()
+        return {
+            "version": runpy.run_path(str(file)).get("VERSION", "") if is_installed else "",
+            "architecture": platform.machine(),
+            "start_hook": os.environ.get("RAY_START_HOOK", ""),
+        }
+
+    return inspect
+
+
+def _check_package(host: Machine, found: dict[str, str]) -> None:
+    """Unpack the package on a host and try it. Raises HostUnavailable."""
+    modules = _COMPILED
+
+    def load() -> None:
+        for name in modules:
+            __import__(name)
+
+    if found["architecture"] != platform.machine():
+        cause = f"it is {found['architecture']}, and this host is {platform.machine()}"
+    elif found["start_hook"] == ray_lean.HOOK:
+        cause = "its Ray was started without the agent for runtime environments"
+    else:
+        try:
+            _run(host, load, _UNPACK_S, runtime_env=runtime_env())
+            return
+        except GetTimeoutError:
+            cause = f"the package was not unpacked within {_UNPACK_S:.0f} s"
+        except RayError as error:
+            cause = str(error).strip().splitlines()[-1]
+    raise HostUnavailable(
+        f"cannot ship raykube to {host.address} ({cause}): install raykube {VERSION} there"
+    )
+
+
+def _run(host: Machine, function: Callable[[], Any], timeout_s: float, **more: Any) -> Any:
+    place = {"ray.io/node-id": host.node_id}
+    task = ray.remote(function).options(num_cpus=0, max_retries=0, label_selector=place, **more)
+    call = task.remote()
+    try:
+        return ray.get(call, timeout=timeout_s)
+    except GetTimeoutError:
+        ray.cancel(call)
+        raise
+
+
+def runtime_env() -> dict[str, Any]:
+    """Upload the package if Ray does not have it. Raises HostUnavailable."""
+    # Ray's public API uploads packages only in `ray.init`, before the hosts are known.
+    try:
+        from ray._private.runtime_env.packaging import (
+            package_exists,
+            pin_runtime_env_uri,
+            upload_package_to_gcs,
+        )
+    except ImportError as error:
+        text = f"cannot ship raykube with Ray {ray.__version__}: install raykube on all hosts"
+        raise HostUnavailable(text) from error
+
+    uri = f"gcs://_ray_pkg_raykube_{package.digest()}.zip"
+    with _uploading:
+        pin_runtime_env_uri(uri)  # This keeps the package for ten minutes, until actors use it.
+        if not package_exists(uri):
+            try:
+                upload_package_to_gcs(uri, package.build())
+            except (OSError, RuntimeError, ValueError) as error:
+                raise HostUnavailable(f"failed to upload raykube to Ray: {error}") from error
+    return {"py_modules": [uri]}
