@@ -1,5 +1,29 @@
-"""raykube for programs. What is not below this package may change its place between releases."""
+"""raykube for programs: `up` starts a cluster, `connect` finds one, and both return a `Cluster`.
 
-from actors.version import VERSION as __version__
+Names outside this package may move between releases. The names here are imported on first use.
+"""
 
-__all__ = ["__version__"]
+from __future__ import annotations
+
+import importlib
+
+from raykube import _shadowing
+
+TYPE_CHECKING = False  # Importing `typing` would take longer than the rest of this module.
+if TYPE_CHECKING:
+    from raykube._api import ApiError, Cluster, CommandFailed, __version__, connect, runtime_env, up
+
+__all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module 'raykube' has no attribute {name!r}")
+        _shadowing.check()
+        if name == "__version__":
+            return importlib.import_module("actors.version").VERSION
+        return getattr(importlib.import_module("raykube._api"), name)
+
+    def __dir__() -> list[str]:
+        return __all__

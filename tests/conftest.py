@@ -13,6 +13,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from patience import Limit
 
+import cluster  # noqa: F401  # Imported first, or tests/behaviour/cluster would take its name.
+
 # Subprocesses that tests start import `campaigns`.
 os.environ["PYTHONPATH"] = os.pathsep.join(
     filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")])

@@ -11,10 +11,9 @@ from itertools import count
 
 from cluster.chaos.history import Call
 from cluster.client.paths import path, resource_of, with_query
-from cluster.machinery import meta
+from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
-from cluster.stress import readiness
 from cluster.stress.pod_tracker import PodTracker
 from cluster.stress.profile import ObjectSet
 from cluster.stress.session import Session, timed

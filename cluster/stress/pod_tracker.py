@@ -6,9 +6,8 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from cluster.machinery import meta
+from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
-from cluster.stress import readiness
 
 READY, STARTED = "Ready", "ContainersStarted"
 CONDITIONS = (

@@ -1,1 +1,1 @@
-"""Clusters for the time of a test: `raykube.testing` is what users import."""
+"""The handle on a cluster, and clusters for tests. Users import them through `raykube`."""

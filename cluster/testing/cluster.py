@@ -1,27 +1,35 @@
-"""`Cluster`: what a test does with a running cluster, by plain calls that wait."""
+"""`Cluster`: the handle on a running cluster, for programs and tests. Its calls block."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import socket
 import subprocess
+import tempfile
 import threading
 import time
 import uuid
+import weakref
 from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, Sequence
+from dataclasses import astuple
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
+from urllib.parse import quote, urlencode
 
 from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig, ClientError, Unreachable
 from cluster.controllers import discovery
-from cluster.machinery import config_files, meta
+from cluster.machinery import config_files, meta, readiness
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
+from cluster.testing import service_address
+from cluster.testing.commands import CommandFailed, Commands
 
 T = TypeVar("T")
 WAIT_S = 60.0
@@ -32,6 +40,7 @@ MANIFESTS = (".json", ".yaml", ".yml")
 FAULT_S = 600.0
 """A fault ends after it, should the test have died."""
 MANAGER = "raykube-testing"
+_REAL_NODES = "!raykube.dev/fleet"
 
 
 class Parts(Protocol):
@@ -45,30 +54,74 @@ class Parts(Protocol):
         """Send an injection to every API server, and return the evidence that they report."""
         ...
 
+    def down(self) -> None: ...
+
 
 class Cluster:
-    """Made by `dev_cluster` and `full_cluster`. Kinds are named as for kubectl: "deploy"."""
+    """A running cluster, from `raykube.up`, `raykube.connect` or `raykube.testing`.
 
-    def __init__(self, kubeconfig: Path, parts: Parts) -> None:
+    Kinds are named as for kubectl: "deploy". `kubeconfig` is the path of the administrator's
+    kubeconfig. A handle can be pickled, for Ray tasks; the pickle contains these credentials.
+    """
+
+    def __init__(self, kubeconfig: Path, parts: Parts | None) -> None:
         self.kubeconfig = str(kubeconfig)
         self._parts = parts
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
-        self._thread.start()
         config = ClientConfig.from_kubeconfig(self.kubeconfig)
+        self._server = config.servers[0]
         self._client = Client(config, system_seams(), MANAGER)
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=_serve, args=(self._loop, self._client), daemon=True)
+        self._thread.start()
+        # A Ray worker unpickles a handle for each task, and never closes it.
+        self._stop = weakref.finalize(self, self._loop.call_soon_threadsafe, self._loop.stop)
+        self._stop.atexit = False
         self._known: list[Resource] = []
         self._fault_id = uuid.uuid4().hex
 
+    @classmethod
+    def from_text(cls, kubeconfig: str, parts: Parts | None = None) -> Cluster:
+        """Return a handle whose kubeconfig is a temporary file that lasts as long as the handle."""
+        handle = cls.__new__(cls)
+        handle._open_text(kubeconfig, parts)
+        return handle
+
+    def _open_text(self, kubeconfig: str, parts: Parts | None) -> None:
+        descriptor, name = tempfile.mkstemp(prefix="raykube-kubeconfig-")
+        weakref.finalize(self, Path(name).unlink, missing_ok=True)
+        with open(descriptor, "w", encoding="utf-8") as file:
+            file.write(kubeconfig)
+        Cluster.__init__(self, Path(name), parts)
+
+    def __getstate__(self) -> tuple[str, tuple[str, ...]]:
+        """Return plain data, so that unpickling imports nothing but this class."""
+        commands = astuple(self._parts) if isinstance(self._parts, Commands) else ()
+        return Path(self.kubeconfig).read_text(encoding="utf-8"), commands
+
+    def __setstate__(self, state: tuple[str, tuple[str, ...]]) -> None:
+        kubeconfig, commands = state
+        self._open_text(kubeconfig, Commands(*commands) if commands else None)
+
     def _do(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Waits for a server that is busy, or away for a while. Raises Unreachable."""
+        """Retry while the API server is unreachable, for up to REACH_S. Raises Unreachable."""
+        if not self._stop.alive:
+            raise RuntimeError("this handle is closed: get another from raykube.connect()")
         return asyncio.run_coroutine_threadsafe(_patiently(call), self._loop).result()
 
     def close(self) -> None:
-        self._do(self._client.close)
-        self._loop.call_soon_threadsafe(self._loop.stop)
+        """Close this handle's connections. The cluster keeps running."""
+        self._stop()
         self._thread.join()
-        self._loop.close()
+
+    def down(self) -> None:
+        """Remove the cluster with all its data, and close this handle. Raises CommandFailed."""
+        self._own_parts().down()
+        self.close()
+
+    def _own_parts(self) -> Parts:
+        if self._parts is None:
+            raise RuntimeError("only the process that started a dev_cluster can disturb or end it")
+        return self._parts
 
     # ---- objects
 
@@ -158,6 +211,15 @@ class Cluster:
             time.sleep(LOOK_S)
         raise TimeoutError(f"{kind} {name} not as expected within {timeout_s:g} s: {seen}")
 
+    def wait_ready(
+        self, kind: str, name: str, namespace: str = "", timeout_s: float = WAIT_S
+    ) -> Object:
+        """Wait until a pod or all replicas are ready, a Job is complete, or a claim is bound."""
+        group_kind = self._resource(kind).group_kind
+        if group_kind not in readiness.TESTS:
+            raise ValueError(f"readiness is not defined for {group_kind}: use wait() with a check")
+        return self.wait(kind, name, readiness.TESTS[group_kind], namespace, timeout_s)
+
     def wait_gone(
         self, kind: str, name: str, namespace: str = "", timeout_s: float = WAIT_S
     ) -> None:
@@ -172,7 +234,65 @@ class Cluster:
             time.sleep(LOOK_S)
         raise TimeoutError(f"{kind} {name} is still there after {timeout_s:g} s")
 
-    # ---- places, faults, kubectl
+    # ---- pods and Services
+
+    def logs(
+        self,
+        pod: str,
+        namespace: str = "",
+        *,
+        container: str = "",
+        tail: int | None = None,
+        previous: bool = False,
+    ) -> str:
+        """Return a container's log, or only its last `tail` lines. Raises ApiError."""
+        query = {"container": container, "tailLines": tail, "previous": "true" * previous}
+        given = urlencode({key: value for key, value in query.items() if value not in ("", None)})
+        place, name = quote(namespace or "default", safe=""), quote(pod, safe="")
+
+        async def read() -> bytes:
+            path = f"/api/v1/namespaces/{place}/pods/{name}/log?{given}"
+            with contextlib.closing(await self._client.stream("GET", path)) as stream:
+                return await stream.read()
+
+        return self._do(read).decode(errors="replace")
+
+    def service_address(
+        self, name: str, port: int | str | None = None, namespace: str = ""
+    ) -> tuple[str, int]:
+        """Return the host and port at which this process reaches a Service.
+
+        `name` may be a DNS name: "redis.shop". `port` is a name or number, and is needed only if
+        the Service has several. Raises ApiError, and LookupError if there is no such address.
+        """
+        name, *domain = name.split(".")
+        place = domain[0] if domain else namespace or "default"
+        service = self._do(lambda: self._client.get("services", name, place))
+        nodes = self._do(lambda: self._client.list("nodes", label_selector=_REAL_NODES))["items"]
+        slices = []
+        if service["spec"].get("clusterIP") == "None":
+            slices = self.list("endpointslices", place, f"kubernetes.io/service-name={name}")
+        on_loopback = self._server.partition("//")[2].startswith("127.")
+        return service_address.choose(
+            service, port, nodes, slices, _is_local, api_is_on_loopback=on_loopback
+        )
+
+    # ---- namespaces, faults, kubectl
+
+    def experiment(self, experiment: str | Path, *options: str) -> dict[str, Any]:
+        """Run an experiment as `raykube chaos run` does, and return its result.
+
+        `result["verdict"]` is "Passed", "Failed" or "Undecided". Raises CommandFailed if the
+        experiment could not run.
+        """
+        if not isinstance(self._parts, Commands):
+            raise RuntimeError("experiments need a full cluster, and this is a dev_cluster")
+        try:
+            output = self._parts.run("chaos", "run", str(experiment), "--output=json", *options)
+        except CommandFailed as error:
+            if not (output := error.output):
+                raise
+        return cast(dict[str, Any], json.loads(output))
 
     @contextlib.contextmanager
     def namespace(self, prefix: str = "test") -> Iterator[str]:
@@ -185,11 +305,11 @@ class Cluster:
     @contextlib.contextmanager
     def without(self, component: str) -> Iterator[None]:
         """Take one away, such as `api-server-0`; it is back and works when the block ends."""
-        self._parts.take(component)
+        self._own_parts().take(component)
         try:
             yield
         finally:
-            self._parts.give_back(component)
+            self._own_parts().give_back(component)
             self.wait("namespaces", "default")
 
     @contextlib.contextmanager
@@ -206,12 +326,12 @@ class Cluster:
 
     def begin_api_fault(self, settings: Mapping[str, Any]) -> None:
         """Settings: `cluster.apiserver.injection.rules.Rule`."""
-        self._parts.inject(Injection("api", settings, FAULT_S, id=self._fault_id))
+        self._own_parts().inject(Injection("api", settings, FAULT_S, id=self._fault_id))
 
     def end_faults(self) -> Evidence:
         """End the API fault, and return its observed effects, such as `{"requests hit": 3}`."""
         total: Evidence = {}
-        for evidence in self._parts.inject(Injection(HEAL, id=self._fault_id)):
+        for evidence in self._own_parts().inject(Injection(HEAL, id=self._fault_id)):
             total |= {what: total.get(what, 0) + count for what, count in evidence.items()}
         self._fault_id = uuid.uuid4().hex
         return total
@@ -247,6 +367,21 @@ class Cluster:
 
     def _place(self, resource: Resource, namespace: str) -> str:
         return (namespace or "default") if resource.namespaced else ""
+
+
+def _serve(loop: asyncio.AbstractEventLoop, client: Client) -> None:
+    loop.run_forever()
+    loop.run_until_complete(client.close())
+    loop.close()
+
+
+def _is_local(address: str) -> bool:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return True
 
 
 async def _patiently(call: Callable[[], Coroutine[Any, Any, T]]) -> T:

@@ -34,14 +34,14 @@ def dev_cluster(nodes: int = 1, audit_policy: str = "") -> Iterator[Cluster]:
             yield cluster
             cluster.close()
         finally:
-            process.end()
+            process.down()
 
 
 class _DevProcess:
     """Obeys lines on its standard input, and ends with it."""
 
     def __init__(self, folder: Path, nodes: int) -> None:
-        command = [sys.executable, "-m", "cluster.testing.dev_server", str(folder), str(nodes)]
+        command = [sys.executable, "-P", "-m", f"{__package__}.dev_server", str(folder), str(nodes)]
         self._log = folder / "log"
         with self._log.open("wb") as log:
             pipe = subprocess.PIPE
@@ -76,7 +76,8 @@ class _DevProcess:
             raise ValueError(result)
         return result
 
-    def end(self) -> None:
-        """It has nothing to save."""
+    def down(self) -> None:
+        """Kill the process, which has nothing to save."""
         self._process.kill()
-        self._process.communicate()
+        if self._process.stdin is not None and not self._process.stdin.closed:
+            self._process.communicate()

@@ -4,7 +4,10 @@
 `raykube up` starts, with pods that run. Both give a `Cluster`.
 """
 
-from cluster.testing.cluster import Cluster
+# The first import fails with a clear message if a module of the user hides `cluster`.
+from raykube import Cluster
+
+# isort: split
 from cluster.testing.dev import dev_cluster
 from cluster.testing.full import full_cluster
 

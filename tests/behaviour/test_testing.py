@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import importlib.util
+import pickle
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -10,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from patience import seconds
+from patience import eventually, seconds
 
 from raykube.testing import Cluster, dev_cluster
 
@@ -81,6 +83,19 @@ def test_programs_find_the_authorities_by_which_the_api_server_knows_users(
 def test_an_unknown_component_is_refused_with_those_that_exist(cluster: Cluster) -> None:
     with pytest.raises(ValueError, match="there are: api-server"), cluster.without("cloud"):
         pass
+
+
+def test_a_pickled_handle_works_and_leaves_nothing_behind(cluster: Cluster) -> None:
+    copy = pickle.loads(pickle.dumps(cluster))
+    with copy.namespace() as namespace:
+        copy.apply(WEB, namespace)
+        assert is_served(copy.wait_ready("deploy", "web", namespace, seconds()))
+    with pytest.raises(RuntimeError, match="only the process that started"):
+        copy.down()
+    kubeconfig, thread = Path(copy.kubeconfig), copy._thread
+    assert kubeconfig.stat().st_mode & 0o077 == 0
+    del copy
+    eventually(lambda: gc.collect() >= 0 and not thread.is_alive() and not kubeconfig.exists())
 
 
 @pytest.mark.skipif(importlib.util.find_spec("kopf") is None, reason="kopf is not installed")

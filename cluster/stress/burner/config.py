@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cluster.machinery import config_files, meta
+from cluster.machinery import config_files, meta, readiness
 from cluster.machinery.config_files import FieldError
 from cluster.machinery.meta import Object
-from cluster.stress import manifests, readiness
+from cluster.stress import manifests
 from cluster.stress.burner import document
 from cluster.stress.templates import Template
 from cluster.stress.templates.functions import text

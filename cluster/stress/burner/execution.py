@@ -9,11 +9,10 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from typing import Any
 
 from cluster.chaos.history import Call
-from cluster.machinery import meta
+from cluster.machinery import meta, readiness
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.token_buckets import TokenBuckets
-from cluster.stress import readiness
 from cluster.stress.burner.config import Config, Entry, Job, selector
 from cluster.stress.session import Session, timed
 from cluster.stress.verdict import Findings

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from cluster.stress import manifests, profile, readiness
+from cluster.machinery import readiness
+from cluster.stress import manifests, profile
 from cluster.stress.burner import config
 from cluster.stress.cleanup import Journal
 from cluster.stress.templates import Template, TemplateError, rendering

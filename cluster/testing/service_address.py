@@ -1,0 +1,65 @@
+"""Chooses the address at which a process outside the cluster reaches a Service. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from cluster.machinery import endpoints, meta
+from cluster.machinery.meta import Object
+
+Address = tuple[str, int]
+
+
+def choose(
+    service: Object,
+    port: int | str | None,
+    nodes: Sequence[Object],
+    slices: Sequence[Object],
+    is_local: Callable[[str], bool],
+    *,
+    api_is_on_loopback: bool,
+) -> Address:
+    """Prefer the cluster IP, which works only on hosts that have a node. Raises LookupError."""
+    name, spec, chosen = meta.name(service), service["spec"], _port(service, port)
+    if spec.get("type") == "ExternalName":
+        return spec["externalName"], chosen["port"]
+    addresses = [address for node in nodes for address in _addresses(node)]
+    if any(map(is_local, addresses)):
+        if spec.get("clusterIP") != "None":
+            return spec["clusterIP"], chosen["port"]
+        for endpoint, backend in endpoints.of_port(chosen, slices):
+            if endpoints.is_ready(endpoint):
+                return backend.host, backend.port
+        raise LookupError(f"the headless Service {name} has no ready pod: wait for one first")
+    if api_is_on_loopback and chosen.get("nodePort"):
+        return "127.0.0.1", chosen["nodePort"]  # A cluster without root forwards its NodePorts.
+    for entry in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ():
+        return entry.get("ip") or entry["hostname"], chosen["port"]
+    ready = [
+        each for node in nodes if meta.condition_is(node, "Ready") for each in _addresses(node)
+    ]
+    if chosen.get("nodePort") and ready:
+        return ready[0], chosen["nodePort"]
+    raise LookupError(
+        f"Service {name} is not reachable from this host, which has no node of the cluster: give "
+        "the Service the type LoadBalancer or NodePort, or start the cluster with `--nodes auto`"
+    )
+
+
+def _port(service: Object, wanted: int | str | None) -> Object:
+    ports: list[Object] = service["spec"].get("ports") or []
+    matching = [each for each in ports if wanted is None or wanted in _names(each)]
+    if matching and len({each["port"] for each in matching}) == 1:
+        return matching[0]
+    listed = ", ".join(str(each.get("name") or each["port"]) for each in ports) or "none"
+    problem = "needs the argument `port`" if matching else f"has no port {wanted or ''}".rstrip()
+    raise LookupError(f"Service {meta.name(service)} {problem}; its ports: {listed}")
+
+
+def _names(port: Object) -> tuple[int, str | None]:
+    return port["port"], port.get("name")
+
+
+def _addresses(node: Object) -> list[str]:
+    found = (node.get("status") or {}).get("addresses") or ()
+    return [each["address"] for each in found if each["type"] == "InternalIP"]

@@ -1,0 +1,89 @@
+"""Starts and finds clusters for Python programs. `raykube` exports these names."""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Any, Literal
+
+from actors.version import VERSION
+from cluster.cli import clusters
+from cluster.machinery.status import ApiError
+from cluster.testing.cluster import Cluster
+from cluster.testing.commands import NO_CLUSTER, STOPPED, CommandFailed, Commands
+
+__all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
+__version__ = VERSION
+
+# Pickles then load the class through `raykube`, which reports a user's cluster.py by name.
+Cluster.__module__ = "raykube"
+
+
+def up(
+    *options: str,
+    name: str = "default",
+    nodes: int | Literal["auto"] | None = None,
+    members: Literal[1, 3, 5] | None = None,
+    ray_address: str | None = None,
+) -> Cluster:
+    """Start a cluster as `raykube up` does, and wait until it is ready. Raises CommandFailed.
+
+    `options` are further options of that command. The cluster outlives this process. It runs on
+    the Ray cluster of this driver, task or job; without one, or with `ray_address=""`, on a
+    private Ray head.
+    """
+    commands = _commands(name, ray_address)
+    counts = {"nodes": nodes, "members": members}
+    given = [f"--{option}={value}" for option, value in counts.items() if value is not None]
+    commands.run("up", "--quiet", *given, *options)
+    return _handle(commands)
+
+
+def connect(name: str = "default", *, ray_address: str | None = None) -> Cluster:
+    """Return a running cluster of this host or of the Ray cluster. Raises CommandFailed."""
+    commands = _commands(name, ray_address)
+    try:
+        commands.run("status")
+    except CommandFailed as error:
+        if error.code in (NO_CLUSTER, STOPPED) or not error.output:
+            raise  # A cluster that is only degraded prints its status, and can still be used.
+    return _handle(commands)
+
+
+def runtime_env() -> dict[str, Any]:
+    """Return a `runtime_env` with which a task or actor imports raykube on any host.
+
+    Call it after `ray.init`, shortly before the task or actor is submitted.
+    """
+    if not _is_in_ray():
+        raise RuntimeError("raykube.runtime_env() needs a connection to Ray: call ray.init() first")
+    from actors.hosts import ray_shipping
+
+    return ray_shipping.runtime_env()
+
+
+def _handle(commands: Commands) -> Cluster:
+    if (local := commands.directory / "kubeconfig").exists():
+        return Cluster(local, commands)
+    return Cluster.from_text(commands.run("kubeconfig"), commands)
+
+
+def _commands(name: str, ray_address: str | None) -> Commands:
+    address = _current_ray_address() if ray_address is None else ray_address
+    return Commands(str(clusters.home().absolute()), name, address)
+
+
+def _is_in_ray() -> bool:
+    return "ray" in sys.modules and bool(sys.modules["ray"].is_initialized())
+
+
+def _current_ray_address() -> str:
+    if not _is_in_ray():
+        return os.environ.get("RAY_ADDRESS", "")  # `ray job submit` sets it.
+    ray = sys.modules["ray"]
+    if ray.util.client.ray.is_connected():
+        raise RuntimeError(
+            "raykube cannot use a Ray Client connection (ray://): "
+            "call it from a Ray task, or run this script with `ray job submit`"
+        )
+    return str(ray.get_runtime_context().gcs_address)

@@ -1,0 +1,106 @@
+"""`import raykube` next to a user's own modules, and the address of a Service."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from patience import seconds
+
+import raykube
+from cluster.testing import service_address
+
+NODES = [
+    {
+        "metadata": {"name": name},
+        "status": {
+            "addresses": [{"type": "InternalIP", "address": address}],
+            "conditions": [{"type": "Ready", "status": ready}],
+        },
+    }
+    for name, address, ready in (("lost", "192.0.2.1", "Unknown"), ("up", "192.0.2.2", "True"))
+]
+PORT = {"name": "db", "port": 5432}
+
+
+def python(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, *arguments],
+        cwd=directory,
+        env={**os.environ, "PYTHONPATH": str(directory)},  # As in a job with a working_dir.
+        capture_output=True,
+        text=True,
+        timeout=seconds(),
+    )
+
+
+def test_the_import_loads_nothing_else(tmp_path: Path) -> None:
+    code = "import sys, raykube; print(*sys.modules)"
+    assert not {"actors", "cluster", "ray"} & set(python(tmp_path, "-c", code).stdout.split())
+
+
+@pytest.mark.parametrize(
+    ("file", "code"),
+    [
+        ("cluster.py", "import raykube; raykube.up"),
+        ("actors.py", "import raykube.testing"),
+        ("actors/__init__.py", "import actors; from raykube import Cluster"),
+    ],
+)
+def test_a_module_that_hides_a_package_is_named(tmp_path: Path, file: str, code: str) -> None:
+    (tmp_path / file).parent.mkdir(exist_ok=True)
+    (tmp_path / file).touch()
+    assert f"ImportError: {tmp_path / file} hides" in python(tmp_path, "-c", code).stderr
+
+
+def test_the_command_ignores_such_modules(tmp_path: Path) -> None:
+    for name in ("actors", "cluster"):
+        (tmp_path / f"{name}.py").write_text("raise SystemExit('imported')")
+    done = python(tmp_path, "-m", "raykube", "version")
+    assert done.stdout.startswith(f"raykube {raykube.__version__} (Ray "), done.stderr
+
+
+def address(spec, port=None, *, local="", loopback=False, status=None, slices=()):
+    service = {
+        "metadata": {"name": "s"},
+        "spec": {"clusterIP": "10.0.0.9"} | spec,
+        "status": status,
+    }
+    return service_address.choose(
+        service, port, NODES, slices, local.__eq__, api_is_on_loopback=loopback
+    )
+
+
+def test_a_host_with_a_node_uses_the_cluster_ip_and_others_use_what_is_exposed() -> None:
+    exposed = {"ports": [PORT | {"nodePort": 30001}]}
+    balanced = {"loadBalancer": {"ingress": [{"ip": "198.51.100.1"}]}}
+    assert address(exposed, local="192.0.2.2") == ("10.0.0.9", 5432)
+    assert address(exposed) == ("192.0.2.2", 30001)
+    assert address(exposed, loopback=True) == ("127.0.0.1", 30001)
+    assert address(exposed, status=balanced) == ("198.51.100.1", 5432)
+    with pytest.raises(LookupError, match="not reachable from this host"):
+        address({"ports": [PORT]})
+
+
+def test_a_headless_service_gives_a_ready_pod() -> None:
+    pods = [
+        {"addresses": [ip], "conditions": {"ready": ready}}
+        for ip, ready in (("10.1.0.1", False), ("10.1.0.2", True))
+    ]
+    slices = [{"ports": [{"name": "db", "port": 15432}], "endpoints": pods}]
+    headless = {"clusterIP": "None", "ports": [PORT]}
+    assert address(headless, local="192.0.2.2", slices=slices) == ("10.1.0.2", 15432)
+    with pytest.raises(LookupError, match="no ready pod"):
+        address(headless, local="192.0.2.2")
+
+
+def test_one_of_several_ports_must_be_named() -> None:
+    two = {"ports": [PORT, {"name": "metrics", "port": 9187}]}
+    assert address(two, "metrics", local="192.0.2.2") == address(two, 9187, local="192.0.2.2")
+    with pytest.raises(LookupError, match="needs the argument `port`; its ports: db, metrics"):
+        address(two)
+    with pytest.raises(LookupError, match="has no port http"):
+        address(two, "http")
