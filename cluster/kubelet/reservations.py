@@ -22,8 +22,9 @@ from actors.errors import HostUnavailable
 from actors.seams import Clock
 from actors.tasks import Tasks
 from cluster.kubelet import ray_resources
-from cluster.kubelet.devices import state_file
 from cluster.kubelet.ray_resources import GPU, Amounts, excess, together
+from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 log = logging.getLogger(__name__)
 
@@ -68,6 +69,17 @@ class Claim:
 _NOTHING = Claim({}, {})
 
 
+def _saved_claims(data_dir: str) -> dict[str, Claim]:
+    """Read the claims. The file is written without fsync, which would delay every pod start: only
+    a crash of the host can damage it, and no pod survives that."""
+    try:
+        saved = records.read_json(data_dir, _FILE) or {}
+    except ValueError as error:
+        log.warning("ignoring the damaged file %s in %s: %s", _FILE, data_dir, error)
+        return {}
+    return {uid: Claim(**claim) for uid, claim in saved.items()}
+
+
 class Reservations:
     """`gpu_lost(uid, device)` is called when Ray has given a pod's GPU to another owner."""
 
@@ -76,8 +88,7 @@ class Reservations:
     ) -> None:
         self._ray, self._clock, self._gpu_lost = ray, clock, gpu_lost
         self._path = os.path.join(data_dir, _FILE)
-        saved = state_file.load(self._path, {})
-        self._claims = {uid: Claim(**claim) for uid, claim in saved.items()}
+        self._claims = _saved_claims(data_dir)
         self._groups: dict[str, Amounts] = {}
         self.capacity: Amounts = {}
         self.held_by_others: Amounts = {}
@@ -142,7 +153,7 @@ class Reservations:
                 log.warning("failed to save the release of pod %s: %s", uid, error)
 
     def _save(self, claims: dict[str, Claim]) -> None:
-        state_file.save(self._path, {uid: asdict(claim) for uid, claim in claims.items()})
+        write_json(self._path, {uid: asdict(claim) for uid, claim in claims.items()})
         self._claims = claims
 
     @contextlib.asynccontextmanager

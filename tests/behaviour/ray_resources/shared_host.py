@@ -28,7 +28,7 @@ NAMESPACE = "default"
 _SET_UP = """
 ip link set lo up && ip link add eth0 type veth peer name eth1 || exit
 for n in 1 2 3 4 5; do ip addr add 10.78.0.$n/24 dev eth0; done
-ip link set eth0 up && ip link set eth1 up && ip route add default dev eth0 &&
+ip link set eth0 up && ip link set eth1 up &&
 mount -t tmpfs -o size=1g shm /dev/shm && "$@"
 """
 

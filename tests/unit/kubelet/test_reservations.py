@@ -185,6 +185,11 @@ async def test_after_a_restart_of_ray_running_pods_get_their_own_gpus_back(host,
     assert [host.devices[g] for g in await host.groups() if g in host.devices] == ["2"]
 
 
+def test_a_file_that_a_power_loss_left_empty_has_no_claims(tmp_path: Path) -> None:
+    (tmp_path / "ray-reservations.json").touch()
+    assert not Reservations(Host(tmp_path), LoopClock(), str(tmp_path), print).uids()
+
+
 def test_amounts_survive_rays_floating_point_numbers() -> None:
     for millicores in range(1, 5000):
         amounts = {"cpu": millicores, "memory": 3 << 40, GPU: 2}
