@@ -74,6 +74,13 @@ def token_environment(directory: str) -> dict[str, str]:
     return {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN_PATH": str(Path(directory, TOKEN_FILE))}
 
 
+def disk_storage_environment(directory: str) -> dict[str, str]:
+    """Return the variables that make a head keep its data there, or none if Ray is too old."""
+    if not ray_version.has_disk_storage(ray_version.installed()):
+        return {}
+    return {"RAY_gcs_storage": "rocksdb", "RAY_gcs_storage_path": directory}
+
+
 def write_token(directory: str) -> None:
     path = Path(directory, TOKEN_FILE)
     path.touch(mode=0o600)

@@ -11,6 +11,7 @@ from importlib import metadata
 Release = tuple[int, int]
 
 OLDEST_LEAN: Release = (2, 60)
+OLDEST_WITH_DISK_STORAGE: Release = (2, 60)
 NEWEST_KNOWN: Release = (2, 61)
 """Raise this after `RAY_VERSION=X.Y scripts/test` has passed with the new value."""
 
@@ -33,6 +34,12 @@ def can_be_lean(version: str) -> bool:
     """Return whether the lean head and the worker zygote have been verified with this version."""
     release = _release(version)
     return release is not None and OLDEST_LEAN <= release <= NEWEST_KNOWN
+
+
+def has_disk_storage(version: str) -> bool:
+    """Return whether Ray's head can keep its data on disk. Older heads abort on that setting."""
+    release = _release(version)
+    return release is None or release >= OLDEST_WITH_DISK_STORAGE
 
 
 def _release(version: str) -> Release | None:

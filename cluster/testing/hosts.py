@@ -264,12 +264,11 @@ class Hosts:
 def quick(count: int, *, off: int = 0, keep_head: bool = False, **settings: str) -> Hosts:
     """With Ray as it comes, but for what QUICK and `settings` say.
 
-    `keep_head`: what Ray's head knows is on its disk.
+    `keep_head`: Ray's head keeps its data on disk, if this release of Ray can.
     """
     made = Hosts(count, settings={**QUICK, **settings}, labels=False, off=off)
     if keep_head:
-        own = {"RAY_gcs_storage": "rocksdb", "RAY_gcs_storage_path": f"{made.disk}/ray-head"}
-        made.settings |= own
+        made.settings |= ray_head.disk_storage_environment(f"{made.disk}/ray-head")
     return made
 
 

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from actors.hosts import ray_version
 from cluster.kubelet.network import availability
 from cluster.testing.hosts import Hosts
 
@@ -21,6 +22,10 @@ NEEDS = [
     pytest.mark.skipif(not shutil.which("kubectl"), reason="kubectl is not installed"),
     pytest.mark.skipif(not shutil.which("ip"), reason="needs iproute2"),
 ]
+RESTARTS_THE_HEAD = pytest.mark.skipif(
+    not ray_version.has_disk_storage(ray_version.installed()),
+    reason="the head of this release of Ray cannot keep its data on disk",
+)
 
 
 class Machine:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from patience import seconds
-from ray_machines import NEEDS
+from ray_machines import NEEDS, RESTARTS_THE_HEAD
 
 RAYKUBE = str(Path(sys.executable).with_name("raykube"))
 pytestmark = NEEDS
@@ -65,6 +65,7 @@ spec:
 
 @pytest.mark.more
 @pytest.mark.timeout(900)
+@RESTARTS_THE_HEAD
 def test_experiments_break_another_host_and_rays_head_and_both_return(tmp_path: Path) -> None:
     hosts("create", "2")
     up = ("raykube", "up", "--ray-address=auto", "--nodes=auto", "--members=1", "--wait=10m")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, Machine, ready_nodes, status
+from ray_machines import NEEDS, RESTARTS_THE_HEAD, Machine, ready_nodes, status
 
 from cluster.testing.hosts import quick
 
@@ -60,6 +60,7 @@ def test_without_rays_head_commands_end_soon_and_a_start_brings_everything_back(
         first.raykube("down")
 
 
+@RESTARTS_THE_HEAD
 def test_clients_go_on_while_the_machine_of_the_first_api_server_and_of_rays_head_is_away() -> None:
     with quick(3, keep_head=True) as hosts:
         first = Machine(hosts, f"{hosts.disk}/home")
@@ -89,6 +90,7 @@ spec:
 """
 
 
+@RESTARTS_THE_HEAD
 def test_what_an_experiment_breaks_on_another_machine_mends_itself(tmp_path: Path) -> None:
     file = tmp_path / "faults.yaml"
     file.write_text(FAULTS, encoding="utf-8")

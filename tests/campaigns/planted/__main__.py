@@ -11,6 +11,7 @@ import tempfile
 from importlib import resources
 from pathlib import Path
 
+from actors.hosts import ray_head
 from campaigns.planted.bugs import EXPERIMENTS, VARIABLE
 from cluster.chaos.experiment import read
 from cluster.chaos.verdict import FAILED, PASSED, UNDECIDED, Row
@@ -86,7 +87,7 @@ def _unknown(reason: str) -> Row:
 
 def _raykube(home: Path, bug: str, *words: str) -> subprocess.CompletedProcess[str]:
     own = {"RAYKUBE_HOME": str(home), "RAYKUBE_NAME": "planted", VARIABLE: bug}
-    own |= {"RAY_gcs_storage": "rocksdb", "RAY_gcs_storage_path": str(home / "ray-head")}
+    own |= ray_head.disk_storage_environment(str(home / "ray-head"))
     command = [sys.executable, "-m", "campaigns.planted.command", *words]
     return subprocess.run(
         command, env=os.environ | own, capture_output=True, text=True, check=False

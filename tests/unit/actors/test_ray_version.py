@@ -29,6 +29,12 @@ def test_an_unknown_release_starts_unmodified(monkeypatch):
     ray_lean.apply(None, True)  # On a known release, the hook would modify its first argument.
 
 
+@pytest.mark.parametrize(("version", "is_set"), [("2.52.1", False), ("2.60.0", True)])
+def test_disk_storage_is_not_requested_from_a_head_without_it(monkeypatch, version, is_set):
+    monkeypatch.setattr(ray_version, "installed", lambda: version)
+    assert bool(ray_head.disk_storage_environment("/data")) == is_set
+
+
 def test_a_version_mismatch_names_both_versions():
     with pytest.raises(RuntimeError) as mismatch:
         check_version_info({"ray_version": "2.1.0", "python_version": "3.9.1"}, "here")
