@@ -1,7 +1,7 @@
 """The supervisor's control socket: one JSON request and one JSON answer a connection.
 
 It spares the CLI a Ray driver (1.4 s and a raylet on the same machine) for `kill` and `down`.
-Verbs: `picture`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
+Verbs: `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
 `replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on its machine),
 `stop`. Only the owner of the cluster's folder can connect.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,14 @@ def read(folder: str) -> dict[str, Any]:
     except FileNotFoundError:
         return {}
     return picture
+
+
+def age_s(folder: str) -> float | None:
+    """Return the time since the file was written, or None if it does not exist."""
+    try:
+        return max(0.0, time.time() - (Path(folder) / FILE_NAME).stat().st_mtime)
+    except FileNotFoundError:
+        return None
 
 
 def has_restarted(entry: Mapping[str, Any], before: int | None) -> bool:

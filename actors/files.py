@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+FULL_BELOW_BYTES = 1 << 20
+
 
 def replace(target: Path, content: bytes) -> None:
     """No reader sees half of it, and it is on the disk when this returns."""
@@ -21,6 +23,22 @@ def replace(target: Path, content: bytes) -> None:
         os.fsync(file.fileno())
     temporary.replace(target)
     _sync_folder(target.parent)
+
+
+def replace_link(link: Path, destination: str) -> None:
+    """Point a symbolic link at `destination`, atomically and durably."""
+    temporary = link.with_name(f".{link.name}.{os.urandom(4).hex()}")
+    temporary.symlink_to(destination)
+    temporary.replace(link)
+    _sync_folder(link.parent)
+
+
+def is_disk_full(folder: str) -> bool:
+    """Return whether the directory's file system has (almost) no blocks or inodes left."""
+    found = os.statvfs(folder)
+    blocks = found.f_bfree if os.geteuid() == 0 else found.f_bavail
+    no_blocks = found.f_blocks > 0 and blocks * found.f_frsize < FULL_BELOW_BYTES
+    return no_blocks or (found.f_files > 0 and found.f_favail == 0)
 
 
 def _sync_folder(folder: Path) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from actors import files
+from actors.placement import Machine
 
 _STEP = 10
 """Usual ports of different kinds are less apart, so none moves to where another one is."""
@@ -69,4 +70,15 @@ def is_free(address: str, port: int) -> bool:
             probe.bind((address, port))
         except OSError:
             return False
+    return True
+
+
+def is_this_host(pin: str) -> bool:
+    """Return whether a component with this `Machine.pin` runs on the host of this process."""
+    address = Machine.pinned(pin).address
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
     return True

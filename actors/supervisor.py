@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
@@ -103,8 +103,14 @@ class Supervisor:
         publish: Publish | None = None,
         ended: Ended | None = None,
         policy: Policy | None = None,
+        permitted: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
-        """`ended` is told of an actor that does not run, and why, before each new start."""
+        """`ended` is called with an actor that does not run, and the cause, before each restart.
+
+        `permitted` is awaited before an actor is started or killed for its health: see
+        `actors.fencing`.
+        """
+        self._permitted = permitted
         self._host = host
         self._clock = clock
         self._policy = policy or Policy()
@@ -241,6 +247,8 @@ class Supervisor:
         charge.wake.clear()
         charge.state.starting()
         self._publisher.changed()
+        if self._permitted is not None:
+            await self._permitted()
         spec = charge.spec
         try:
             charge.handle = await self._host.spawn(spec)
@@ -292,7 +300,9 @@ class Supervisor:
             took_s = self._clock.now() - begun_s
             starved_s = handle.starved_s() if took_s > _LATE_S and not answered else 0.0
             if charge.health.failed or charge.state.probed(answered, took_s, starved_s):
-                log.warning("%s must go: %s", charge.spec.name, charge.health.detail)
+                if self._permitted is not None:
+                    await self._permitted()
+                log.warning("killing %s: %s", charge.spec.name, charge.health.detail)
                 await handle.kill()
                 return
             ready = charge.health.ready

@@ -19,16 +19,18 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import ray
 from ray.exceptions import RayError, RayTaskError
 
-from actors import added, collector, control, discovery, overrides
+from actors import added, collector, control, discovery, files, overrides, replica
 from actors.component import ActorSpec, Health
 from actors.errors import ActorError, ComponentFailed, HostUnavailable, JoinRefused, MachineAway
+from actors.fencing import Fence, Term, Verdict
 from actors.group import ComponentGroup
-from actors.hosts import priority, ray_cluster, ray_head, ray_process
+from actors.hosts import priority, ray_cluster, ray_head, ray_process, ray_takeover
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.ray_process import Place
 from actors.injection import Evidence, Injection
@@ -46,6 +48,9 @@ SUPERVISOR = "supervisor"
 _ASK_TIMEOUT_S = 60.0
 _SHIPPED_AT_ONCE = 16
 _KILL_TIMEOUT_S = 20.0
+_CHANGES = ("configure", "add", "replace", "remove")
+"""The requests that change what a cluster consists of."""
+_FENCED_S = 20.0
 _LOOK_S = 2.0
 """How often to see whether the machine of an actor that does not start is still there."""
 _PERHAPS_STARVED = 0.75
@@ -234,6 +239,10 @@ class Plan:
     folder: str
     actors: tuple[ActorSpec, ...]
     repairs: tuple[Repair, ...] = ()
+    term: Term | None = None
+    """None with a private Ray head, where no other supervisor can exist."""
+    exchange_term: str = ""
+    """A `module:function` that takes the directory and the term: see `Fence`."""
 
 
 class SupervisorShell:
@@ -248,14 +257,20 @@ class SupervisorShell:
         ray_head.hold_files(plan.folder)
         clock = system_seams().clock
         self._repairs = Repairs(plan.repairs, clock)
+        self._tasks = Tasks()
+        self._fence: Fence | None = None
+        if plan.term is not None:
+            exchange = partial(ray_takeover.by_name(plan.exchange_term), plan.folder, plan.term)
+            self._fence = Fence(plan.term, clock, ray_takeover.is_own_host_alive, exchange)
         self._supervisor = Supervisor(
             RayHost(namespace(plan.name)),
             _overridden(plan),
             clock,
             publish=self._publish,
-            ended=self._repairs.ended,
+            ended=self._ended,
+            permitted=partial(self._fence.until, Verdict.ACT) if self._fence else None,
         )
-        self._task = Tasks().run(SUPERVISOR, self._run())
+        self._task = self._tasks.run(SUPERVISOR, self._run())
 
     async def ready(self) -> int:
         """Raises what `_run` raised; returns the supervisor's pid."""
@@ -264,12 +279,45 @@ class SupervisorShell:
 
     async def _run(self) -> None:
         self._server = await control.serve(self._plan.folder, self._answer)
+        if self._fence is not None:
+            self._fence.start()
+            self._tasks.run("step down", self._step_down(self._fence))
         await self._supervisor.start()
 
-    def _publish(self, picture: dict[str, Any]) -> None:
-        own = {"kind": SUPERVISOR, "pid": os.getpid(), "phase": "running", "ready": True}
-        with contextlib.suppress(FileNotFoundError):  # the folder goes first when a `down` ends
-            discovery.publish(self._plan.folder, {SUPERVISOR: own, **picture})
+    @property
+    def _may_act(self) -> bool:
+        return self._fence is None or self._fence.verdict is Verdict.ACT
+
+    async def _step_down(self, fence: Fence) -> None:
+        verdict = await fence.until(Verdict.EXIT, Verdict.RETIRE)
+        await self._repairs.stop()
+        if verdict is Verdict.EXIT:
+            log.warning("exiting: Ray has declared this host lost")
+            os._exit(1)
+        log.warning("stopping all components: a supervisor in another Ray cluster has taken over")
+        await self._answer({"verb": "stop"})
+
+    def _ended(self, spec: ActorSpec, error: str) -> None:
+        if self._may_act:
+            self._repairs.ended(spec, error)
+
+    def _status(self) -> dict[str, Any]:
+        """Return the state of all actors, including the supervisor."""
+        term = self._plan.term or Term()
+        own = {
+            "kind": SUPERVISOR, "pid": os.getpid(), "phase": "running", "ready": self._may_act,
+            "host": term.host, "addresses": term.host.split("=")[1:],
+            "detail": "" if self._may_act else "waiting for Ray's head to confirm this host",
+            "facts": {"term": term.number, "disk_full": files.is_disk_full(self._plan.folder)},
+        }  # fmt: skip
+        return {SUPERVISOR: own, **self._supervisor.picture()}
+
+    def _publish(self, _picture: dict[str, Any]) -> None:
+        """Supervision must go on when the disk is full, or when `down` has removed the files."""
+        try:
+            discovery.publish(self._plan.folder, self._status())
+        except OSError as error:
+            log.warning("failed to write %s: %s", discovery.FILE_NAME, error)
 
     async def place(self) -> tuple[Place, str]:
         """Its process, and the cluster's folder beside it."""
@@ -277,10 +325,26 @@ class SupervisorShell:
 
     async def ask(self, request: dict[str, Any]) -> Any:
         """As by the control socket, from other machines of the Ray cluster."""
+        if request.get("verb") == "replica":
+            folder, names = self._plan.folder, request["names"]
+            has_changed = replica.version(folder, names) != request["known"]
+            return replica.read(folder, names) if has_changed else None, self._status()
         return await self._answer(request)
 
+    async def _check_fence(self, verb: object) -> None:
+        if self._fence is not None and verb in _CHANGES:
+            try:
+                async with asyncio.timeout(_FENCED_S):
+                    await self._fence.until(Verdict.ACT)
+            except TimeoutError:
+                text = "Ray's head has not confirmed the supervisor's host: nothing was changed"
+                raise HostUnavailable(text) from None
+
     async def _answer(self, request: dict[str, Any]) -> Any:
+        await self._check_fence(request.get("verb"))
         match request.get("verb"):
+            case "status":
+                return self._status()
             case "picture":
                 return self._supervisor.picture()
             case "kill":
@@ -356,6 +420,7 @@ def namespace(cluster: str) -> str:
 def connect(address: str, cluster: str, node_address: str | None = None) -> None:
     """Join the Ray cluster at `address` (`auto` = the one running here) as a driver."""
     terminated = signal.getsignal(signal.SIGTERM)
+    logging.getLogger("ray._private.worker").addFilter(_is_relevant)
     try:
         ray_cluster.check(address)
         # Workers import from the driver's directory first. Ray's warnings address its own users.
@@ -377,6 +442,11 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
         ) from error
     if threading.current_thread() is threading.main_thread():
         signal.signal(signal.SIGTERM, terminated)  # Ray's own would print its stack first
+
+
+def _is_relevant(record: logging.LogRecord) -> bool:
+    """Commands join Ray from a thread to limit the time, and do not want Ray's signal handler."""
+    return not str(record.msg).startswith("SIGTERM handler is not set")
 
 
 def disconnect() -> None:
@@ -463,7 +533,7 @@ def _generate_by_name(function: str, arguments: Sequence[Any]) -> Iterator[Any]:
     yield from _call_by_name(function, arguments)
 
 
-def supervisor_place(cluster: str) -> tuple[Machine, str] | None:
+def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | None:
     """The machine and the folder of a cluster that runs in the Ray cluster joined.
 
     Raises HostUnavailable if its supervisor does not answer.
@@ -473,7 +543,7 @@ def supervisor_place(cluster: str) -> tuple[Machine, str] | None:
     except ValueError:
         return None
     try:
-        place, folder = ray.get(handle.place.remote(), timeout=_ASK_TIMEOUT_S)
+        place, folder = ray.get(handle.place.remote(), timeout=timeout_s)
     except (RayError, TimeoutError) as error:
         text = f"the supervisor of cluster {cluster} does not answer: {_first_line(error)}"
         raise HostUnavailable(text) from error
@@ -512,12 +582,26 @@ def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
 
 def relieve(plan: Plan, host: str, timeout_s: float) -> None:
     """Another supervisor, with this plan and today's code, takes over all actors as they run."""
-    with contextlib.suppress(ValueError):
-        ray.kill(ray.get_actor(SUPERVISOR, namespace=namespace(plan.name)), no_restart=True)
     deadline_s = time.monotonic() + timeout_s
-    while is_running(plan.name) and time.monotonic() < deadline_s:
-        time.sleep(0.05)
+    end_supervisor(plan.name, timeout_s)
     launch(plan, host, deadline_s - time.monotonic())
+
+
+def end_supervisor(cluster: str, timeout_s: float) -> None:
+    """Kill the supervisor so that Ray does not restart it, and wait until its name is free."""
+    with contextlib.suppress(ValueError):
+        ray.kill(ray.get_actor(SUPERVISOR, namespace=namespace(cluster)), no_restart=True)
+    deadline_s = time.monotonic() + timeout_s
+    while is_running(cluster) and time.monotonic() < deadline_s:
+        time.sleep(0.05)
+
+
+def has_actors(cluster: str, prefix: str) -> bool:
+    """Return whether the cluster has an actor whose name starts with `prefix`."""
+    return any(
+        entry["namespace"] == namespace(cluster) and entry["name"].startswith(prefix)
+        for entry in ray.util.list_named_actors(all_namespaces=True)
+    )
 
 
 def is_running(cluster: str) -> bool:

@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Mapping
 
 from actors.errors import ActorError, HostUnavailable
 from actors.injection import Evidence
+from actors.ports import is_this_host
 from actors.seams import Randomness
 from cluster.chaos import draining, partitions, targets
-from cluster.chaos.components import is_this_host
 from cluster.chaos.injector import Injector, NoTarget
 from cluster.chaos.selection import Selection
 from cluster.chaos.targets import Picture

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -14,13 +13,13 @@ from actors import control, discovery
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection, process_faults
 from actors.injection.inject import EVIDENCE
-from actors.placement import Machine
+from actors.ports import is_this_host
 from cluster.chaos.targets import Picture
-from cluster.compose import store_access
+from cluster.compose import per_host, store_access
 from cluster.compose.adding import EXPERIMENT_CONTROLLER
 from cluster.kubelet.runtimes import power
 
-NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER)
+NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER, *per_host.KINDS)
 RESTART_S = 60.0
 REQUEST_TIMEOUT_S, EVIDENCE_TIMEOUT_S = 30.0, 5.0
 _threads = ThreadPoolExecutor(64, "chaos-control")
@@ -145,17 +144,6 @@ class RunningComponents:
         for name, places in store_access.places(self._folder).items():
             found[name] = sorted({*found.get(name, []), *places})
         return found
-
-
-def is_this_host(pin: str) -> bool:
-    """Return whether a component with this `Machine.pin` runs on the host of this process."""
-    address = Machine.pinned(pin).address
-    try:
-        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
-            probe.bind((address, 0))
-    except OSError:
-        return False
-    return True
 
 
 async def _in_thread(work: Callable[[], Any]) -> Any:

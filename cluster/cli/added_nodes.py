@@ -13,18 +13,29 @@ def renew(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
     """Update the added actors for a cluster that starts again. Drop those that the plan has."""
     planned = {actor.name for actor in plan.actors}
     nodes = [s for s in added.read(cluster.folder) if s.kind == "node" and s.name not in planned]
-    controllers = [
-        spec for spec in added.read(cluster.folder) if spec.kind == EXPERIMENT_CONTROLLER
-    ]
+    controllers = _controllers(cluster)
     added.forget(cluster.folder)
     for spec in controllers:
-        allow_commands = spec.components[0].config["allow_commands"]
-        added.keep(cluster.folder, experiment_controller(cluster, allow_commands=allow_commands))
+        added.keep(cluster.folder, spec)
     if not cluster.each_machine:
         return
     growth = compose.Growth(cluster, plan.layout.api_servers)
     for spec in nodes:
         added.keep(cluster.folder, _renewed(growth, spec))
+
+
+def move_controller(cluster: compose.ClusterSpec) -> None:
+    """Pin the experiment controller, if it is enabled, to the supervisor's new host."""
+    for spec in _controllers(cluster):
+        added.keep(cluster.folder, spec)
+
+
+def _controllers(cluster: compose.ClusterSpec) -> list[ActorSpec]:
+    return [
+        experiment_controller(cluster, allow_commands=spec.components[0].config["allow_commands"])
+        for spec in added.read(cluster.folder)
+        if spec.kind == EXPERIMENT_CONTROLLER
+    ]
 
 
 def _renewed(growth: compose.Growth, old: ActorSpec) -> ActorSpec:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import NAME, QUIET
+from cluster.cli.options import QUIET, of_cluster
 
 
 @click.group()
@@ -14,7 +14,7 @@ def certificates() -> None:
 
 
 @certificates.command(name="list", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 def list_(name: str) -> None:
     """List every certificate in the cluster's folder, the one that expires first on top."""
     from cluster.cli import renewal
@@ -23,7 +23,7 @@ def list_(name: str) -> None:
 
 
 @certificates.command(epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.option("--within", "within_days", type=click.IntRange(0), default=30, show_default=True,
               metavar="DAYS", help="Renew certificates that expire within this time.")  # fmt: skip
 @click.option("--all", "everything", is_flag=True, help="Renew every certificate.")

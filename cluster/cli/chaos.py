@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import JUNIT, NAME, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond
+from cluster.cli.options import JUNIT, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond, of_cluster
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -25,7 +25,7 @@ def chaos() -> None:
 
 
 @chaos.command("run", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.argument("experiment")
 @click.option("--duration", metavar="DURATION", help="Instead of the experiment's own: 90s, 10m.")
 @click.option("--writes", type=PerSecond(), help="Acknowledged writes of the load: 50/s.")
@@ -74,7 +74,7 @@ def show(**options: Any) -> None:
 
 
 @chaos.command("serve", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 def serve(**options: Any) -> None:
     """Run the experiments that are applied with kubectl, until Ctrl-C.
 
@@ -88,7 +88,7 @@ def serve(**options: Any) -> None:
 
 
 @chaos.command("enable", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.option("--allow-commands", is_flag=True,
               help="Allow checks that run commands or Python. Anyone who can create an Experiment "
               "can then run code on the host, as the cluster's user.")  # fmt: skip
@@ -98,21 +98,21 @@ def enable(**options: Any) -> None:
 
 
 @chaos.command("disable", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 def disable(**options: Any) -> None:
     """Stop the experiment controller, and end its running experiments."""
     _run("disable", **options)
 
 
 @chaos.command("stop", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 def stop(**options: Any) -> None:
     """End running experiments, and remove the faults and objects of runs that were killed."""
     _run("stop", **options)
 
 
 @chaos.command("report", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @OUTPUT
 def report(**options: Any) -> None:
     """List the experiments that were run on a cluster, with verdicts and reports."""
@@ -120,7 +120,7 @@ def report(**options: Any) -> None:
 
 
 @chaos.command("compare", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.argument("one")
 @click.argument("other")
 @REPORT

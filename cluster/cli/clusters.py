@@ -16,7 +16,7 @@ from typing import Any
 from actors import files, ports
 from cluster.cli import ranges, spec_file
 from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
-from cluster.compose import API_PORT, ClusterSpec, api_address, ray_address
+from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
 from cluster.netfilter import machine_routes
 
 _LEFT_S = 5.0
@@ -37,7 +37,14 @@ def folder(name: str) -> Path:
 
 
 def names() -> list[str]:
+    """Return the clusters whose supervisor belongs on this host."""
     return sorted(path.parent.name for path in home().glob("*/cluster.json"))
+
+
+def replicated_names() -> list[str]:
+    """Return the clusters of which this host has only a replica."""
+    found = {path.name for path in home().glob("*") if copies.has_replica(str(path))}
+    return sorted(found - set(names()))
 
 
 def create(name: str, **counts: Any) -> ClusterSpec:
@@ -94,6 +101,19 @@ def load(name: str) -> ClusterSpec:
         ) from None
 
 
+def load_copy(name: str) -> ClusterSpec:
+    """Load a cluster for reading only. Its `folder` may be that of this host's replica."""
+    directory = Path(copies.best(str(folder(name))))
+    return load(name) if directory == folder(name) else spec_file.read(directory)
+
+
+def directory_here(name: str) -> Path:
+    """Return the cluster's directory on any of its hosts. Raises CommandError on other hosts."""
+    if not (folder(name) / HOME).exists():
+        load(name)
+    return folder(name)
+
+
 @contextlib.contextmanager
 def _locked() -> Iterator[None]:
     try:
@@ -119,7 +139,7 @@ def free_addresses(*, below_10: bool) -> tuple[int, int]:
 
 
 def _free_network(*, below_10: bool) -> int:
-    taken = {load(name).network for name in names()}
+    taken = {load_copy(name).network for name in (*names(), *replicated_names())}
     routed = [route.to for route in machine_routes.table() if route.to.prefixlen]
     for network in NETWORKS:
         own = ipaddress.ip_network(f"10.{network}.0.0/15")

@@ -1,118 +1,170 @@
-"""A command about a cluster whose folder is on another machine of its Ray cluster goes on there."""
+"""Chooses the host on which a command about a cluster runs. `forwarding` runs it there."""
 
 from __future__ import annotations
 
-import json
+import contextlib
 import os
-import selectors
-import subprocess
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Mapping
+from enum import Enum, auto
 from pathlib import Path
-from typing import Any
+from typing import NamedTuple
 
+from actors import control, ports, replica
 from actors.errors import ActorError, HostUnavailable
-from actors.placement import Machine, find
-from cluster.cli import clusters
-from cluster.cli.errors import NO_CLUSTER, CommandError
-from cluster.compose import HOME
+from actors.fencing import Term
+from actors.placement import Machine
+from cluster.cli import clusters, forwarding, limits, machines, supervisors
+from cluster.cli.errors import EXISTS, NO_CLUSTER, CommandError
+from cluster.compose import HOME, copies
 
-OPTION = "--ray-address"
-_OF_WORKERS = ("RAY_JOB_ID", "RAY_RAYLET_PID", "RAY_NODE_ID", "RAY_SESSION_DIR")
-"""What Ray tells its workers by their environment. A program that joins Ray is no worker."""
-Said = tuple[int, bytes]
-"""1 and 2: written to that file descriptor; 0: the exit code."""
-
-
-def home(name: str) -> Machine | None:
-    """Where the cluster's folder is, if this machine has only a part of it."""
-    folder = clusters.folder(name)
-    if (folder / "cluster.json").exists() or not (folder / HOME).exists():
-        return None
-    return Machine.pinned(json.loads((folder / HOME).read_text(encoding="utf-8"))["home"])
+FIND_S = 100.0
+SUPERVISOR_S = 15.0
+"""How long the supervisor may take to report its host."""
+_RECOVERY = (
+    "if Ray's head is lost for good: start Ray again on the remaining hosts, "
+    "then `raykube start --ray-address auto`"
+)
 
 
-def go_on(name: str, ray_address: str, words: Sequence[str]) -> int:
-    """Run the command of these words where the cluster's folder is; its exit code.
+class Need(Enum):
+    """What a command needs from the host on which it runs."""
 
-    Raises CommandError.
+    SUPERVISOR = auto()
+    COPY = auto()
+    """The command only reads the cluster's directory, so a replica is enough."""
+    START = auto()
+    END = auto()
+    """Like START, the command promotes a replica if it must. It also works without Ray."""
+
+
+class _Target(NamedTuple):
+    host: Machine
+    folder: str
+    is_here: bool
+
+
+def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) -> int | None:
+    """Run the command on another host and return its exit code, or return None to run it here.
+
+    `paths`: see `forwarding.forward`. Raises CommandError.
     """
-    from actors.hosts import ray as ray_host
+    folder = str(clusters.folder(name))
+    is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
+    is_directed = bool(ray_address) and need is not Need.START
+    if not is_forwarded and not runs_here(folder, need, is_directed=is_directed):
+        try:
+            target = _search(name, ray_address, need)
+        except ActorError as error:
+            if not _works_without_ray(folder, need):
+                raise CommandError(str(error), hint=_RECOVERY) from error
+        else:
+            if not target.is_here:
+                return forwarding.forward(target.host, target.folder, paths, need is Need.START)
+    if need in (Need.START, Need.END) and copies.best(folder) != folder:
+        _promote(folder)
+    return None
 
+
+def check_is_newest(name: str, ray_address: str) -> None:
+    """Raise CommandError if another host has taken over a cluster that looks stopped here."""
+    folder = str(clusters.folder(name))
+    if runs_here(folder, Need.START, is_directed=False):
+        return
     try:
-        ray_host.connect(ray_address, name)
-    except HostUnavailable as error:
-        raise CommandError(str(error)) from error
-    try:
-        machine, folder = _find(name)
-        for kind, text in ray_host.follow(machine, f"{__name__}:run", folder, words):
-            if kind == 0:
-                return int(text)
-            stream = sys.stdout if kind == 1 else sys.stderr
-            stream.buffer.write(text)
-            stream.flush()
+        target = _search(name, ray_address, Need.START)
     except ActorError as error:
-        raise CommandError(str(error), hint="start Ray there again, then try again") from error
-    finally:
-        ray_host.disconnect()
-    raise CommandError("the command did not end in order", hint="see `raykube status`")
+        raise CommandError(str(error), hint=_RECOVERY) from error
+    if not target.is_here or copies.best(folder) != folder:
+        text = f"cluster {name} exists, and its supervisor has moved to {target.host.address}"
+        raise CommandError(text, hint="run the command there, or `raykube start`", code=EXISTS)
 
 
-def _find(name: str) -> tuple[Machine, str]:
-    """Raises ActorError, CommandError."""
+def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:
+    """Decide from local files alone. `is_directed`: the user has given --ray-address."""
+    if copies.is_primary(folder):
+        may_have_moved = Path(folder, copies.PLAN).exists() and len(machines.recall(folder)) > 1
+        return not may_have_moved or control.is_served(folder)
+    if need is Need.COPY and copies.is_maintained(folder):
+        return True
+    return not (is_directed or copies.has_replica(folder) or Path(folder, HOME).exists())
+
+
+def _works_without_ray(folder: str, need: Need) -> bool:
+    if need is Need.START:
+        return False  # Another host may have a newer copy.
+    return copies.is_primary(folder) or (copies.has_replica(folder) and need is not Need.SUPERVISOR)
+
+
+def _search(name: str, ray_address: str, need: Need) -> _Target:
+    return limits.within(FIND_S, "the search in Ray", lambda: _find(name, ray_address, need))
+
+
+def _find(name: str, ray_address: str, need: Need) -> _Target:
+    """Stay connected to Ray if the target is another host. Raises ActorError, CommandError."""
     from actors.hosts import ray as ray_host
 
-    live, known = ray_host.machines(), home(name)
-    if known is None:
-        found = ray_host.supervisor_place(name)
-        if found is None:
-            text = f"no cluster named {name} runs in this Ray cluster"
-            hint = "one that is stopped is known on its own machines only"
-            raise CommandError(text, hint=hint, code=NO_CLUSTER)
-        return found
-    machine = find(known, live)
-    if machine is None:
-        raise HostUnavailable(f"{known.address} has the cluster's folder, and is not there")
-    return machine, str(clusters.folder(name))
+    folder = str(clusters.folder(name))
+    _connect(name, ray_address)
+    try:
+        live = ray_host.machines()
+        own = ray_host.own_machine(live)
+        host, there = _supervisor(name, need) or (_holder(name, live, own, need), folder)
+    except BaseException:
+        ray_host.disconnect()
+        raise
+    if host == own and there == folder:
+        ray_host.disconnect()
+        return _Target(host, there, True)
+    if there == folder and copies.is_primary(folder):
+        copies.demote(folder, *ray_host.ask(host, f"{__name__}:newest_term", folder))
+    return _Target(host, there, False)
 
 
-def without_option(words: Sequence[str]) -> list[str]:
-    """The command there finds the cluster in its folder."""
-    kept: list[str] = []
-    given = iter(words)
-    for word in given:
-        if word == OPTION:
-            next(given, None)
-        elif not word.startswith(f"{OPTION}="):
-            kept.append(word)
-    return kept
+def newest_term(folder: str) -> tuple[Term, str]:
+    return replica.read_term(copies.best(folder))
 
 
-def run(folder: str, words: Sequence[str]) -> Iterator[Said]:
-    """In a process of its own: it will join Ray itself."""
-    own = {"RAYKUBE_HOME": str(Path(folder).parent), "RAYKUBE_NAME": Path(folder).name}
-    inherited = {name: value for name, value in os.environ.items() if name not in _OF_WORKERS}
-    command = [sys.executable, "-P", "-m", "cluster.cli", *words]
-    with subprocess.Popen(
-        command,
-        env=inherited | own,
-        cwd="/",
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-    ) as process:
-        yield from _said(process)
-    yield 0, str(process.returncode).encode()
+def _connect(name: str, ray_address: str) -> None:
+    """Try the Ray cluster that was recorded, then the one that runs on this host."""
+    from actors.hosts import ray as ray_host
+
+    recorded = Path(copies.best(str(clusters.folder(name))), "ray-address")
+    if not ray_address and recorded.exists() and (known := recorded.read_text("utf-8")) != "auto":
+        with contextlib.suppress(HostUnavailable):
+            return ray_host.connect(known, name)
+    return ray_host.connect(ray_address or "auto", name)
 
 
-def _said(process: subprocess.Popen[bytes]) -> Iterator[Said]:
-    streams: dict[int, Any] = {1: process.stdout, 2: process.stderr}
-    with selectors.DefaultSelector() as waiting:
-        for number, stream in streams.items():
-            waiting.register(stream, selectors.EVENT_READ, number)
-        while waiting.get_map():
-            for key, _ in waiting.select():
-                if text := os.read(key.fd, 1 << 16):
-                    yield key.data, text
-                else:
-                    waiting.unregister(key.fileobj)
+def _supervisor(name: str, need: Need) -> tuple[Machine, str] | None:
+    from actors.hosts import ray as ray_host
+
+    try:
+        return ray_host.supervisor_place(name, SUPERVISOR_S)
+    except HostUnavailable as error:
+        if need in (Need.COPY, Need.END):
+            return None
+        hint = "if its host is lost, a standby takes over within about two minutes: try again then"
+        raise CommandError(str(error), hint=hint) from error
+
+
+def _holder(name: str, live: list[Machine], own: Machine, need: Need) -> Machine:
+    """Return the host with the newest copy of a cluster whose supervisor does not respond."""
+    folder = str(clusters.folder(name))
+    hosts = supervisors.hosts_of(folder, live)
+    found = supervisors.newest_copy(folder, hosts, own, complete=need is Need.START)
+    if found is None:
+        text = f"no cluster named {name} runs in this Ray cluster, and no live host has its files"
+        hint = "start Ray on its hosts, or restore a backup: `raykube up --restore FILE`"
+        raise CommandError(text, hint=hint, code=NO_CLUSTER)
+    host, _, is_primary = found
+    if need is Need.SUPERVISOR and not is_primary:
+        hint = "`raykube status` shows whether it is stopped; `raykube start` starts it"
+        raise CommandError(f"cluster {name} has no supervisor", hint=hint)
+    return host
+
+
+def _promote(folder: str) -> None:
+    copy = copies.read(folder)
+    known = [each.machine for each in machines.recall(copies.best(folder))]
+    own = next((host for host in known if ports.is_this_host(host.pin)), Machine.pinned(""))
+    copies.promote(folder, copy, own.pin, own.address)

@@ -3,39 +3,50 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 
-from actors import control, placement
+from actors import control, placement, replica
 from actors.errors import ActorError, HostUnavailable
+from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
-from cluster.cli import leaving, machines, starting
+from cluster.cli import leaving, limits, machines, starting
 from cluster.cli.errors import CommandError
 from cluster.cli.machines import Remembered
-from cluster.compose import ClusterSpec
+from cluster.compose import ClusterSpec, copies
 
-STOP_S = 180.0
-"""How long the supervisor may take to stop all actors; the others are killed."""
-
+STOP_S, FORCED_STOP_S = 180.0, 30.0
+"""How long the supervisor may take to stop all actors. The remaining ones are killed."""
+ELSEWHERE_S, FORCED_ELSEWHERE_S = 600.0, 120.0
+"""How long the cleanup on all other hosts may take."""
 
 EndPods = Callable[[str, Sequence[str]], None]
-"""Ends the pods of some nodes of a cluster's folder: one of the functions of `leaving`."""
+"""Stops the pods of some nodes of a cluster's directory: one of the functions of `leaving`."""
 
 
 def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool = False) -> None:
-    """End the actors, Ray if it is the cluster's own, then the pods, on this machine and on others.
+    """Stop the actors, the private Ray head if there is one, and the pods on all hosts.
 
-    Raises CommandError if a machine cannot be reached, unless by `force`; it may be called again.
+    Raises CommandError if a host cannot be reached, unless `force` is set. It may be repeated.
     """
-    with contextlib.suppress(HostUnavailable):  # it may be dead, or never have been started
-        control.call(cluster.folder, {"verb": "stop"}, timeout_s=STOP_S)
+    with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
+        control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
     known = machines.recall(cluster.folder)
     if (head := ray_head.load(cluster.folder)) is not None:
         ray_head.end(head)
     elif address := starting.ray_address_of(cluster):
-        missing = _end_elsewhere(cluster, address, known, elsewhere)
+        work = partial(_end_elsewhere, cluster, address, known, elsewhere, force)
+        try:
+            missing = limits.within(FORCED_ELSEWHERE_S if force else ELSEWHERE_S, "Ray", work)
+        except HostUnavailable:
+            missing = [each for each in known if not each.here]
         if missing and not force:
             raise _unreachable(cluster, missing)
+        if missing:
+            print(f"warning: {_unreachable(cluster, missing)}", file=sys.stderr)
+        leaving.kill_actors(cluster.folder)
     try:
         for each in known:
             if each.here:
@@ -61,7 +72,7 @@ def _release_reservations(cluster: ClusterSpec) -> None:
 
 
 def _end_elsewhere(
-    cluster: ClusterSpec, address: str, known: Sequence[Remembered], end_pods: EndPods
+    cluster: ClusterSpec, address: str, known: Sequence[Remembered], end_pods: EndPods, force: bool
 ) -> list[Remembered]:
     """Returns the machines that could not be reached."""
     from actors.hosts import ray as ray_host
@@ -77,14 +88,14 @@ def _end_elsewhere(
         ray_host.end_namespace(cluster.name)
         live = ray_host.machines()
         for each in came:
-            _end_on(cluster, each, live, leaving.elsewhere)
-        return [each for each in others if not _end_on(cluster, each, live, end_pods)]
+            _end_on(cluster, each, live, leaving.elsewhere, force)
+        return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
     finally:
         ray_host.disconnect()
 
 
 def _end_on(
-    cluster: ClusterSpec, known: Remembered, live: Sequence[Machine], end_pods: EndPods
+    cluster: ClusterSpec, known: Remembered, live: Sequence[Machine], end_pods: EndPods, force: bool
 ) -> bool:
     from actors.hosts import ray as ray_host
 
@@ -92,12 +103,18 @@ def _end_on(
     if machine is None:
         return False
     try:
+        term, cluster_id = replica.read_term(cluster.folder)
+        if cluster_id:  # A former supervisor's host may not know that it was replaced.
+            later = Term(term.number + 1, cluster.home)
+            ray_host.ask(machine, f"{copies.__name__}:demote", cluster.folder, later, cluster_id)
         ray_host.ask(
             machine, f"{end_pods.__module__}:{end_pods.__name__}", cluster.folder, known.nodes
         )
     except HostUnavailable:
         return False
     except (ActorError, OSError) as error:
+        if force:
+            return False
         raise CommandError(f"{machine.address}: {error}", hint="then try again") from error
     return True
 

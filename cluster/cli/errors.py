@@ -11,7 +11,7 @@ Exit codes:
   2    wrong usage
   3    no cluster of that name
   4    a cluster of that name exists already
-  5    the cluster did not become ready in time
+  5    the cluster is not ready, or did not become ready in time
   6    the cluster is stopped
   130  interrupted"""
 

@@ -80,7 +80,7 @@ def remove(name: str, image: str) -> None:
 
 
 def _store(name: str) -> ImageStore:
-    store = ImageStore(clusters.load(name).image_store)
+    store = ImageStore(str(clusters.directory_here(name) / "images"))
     store.create()
     return store
 

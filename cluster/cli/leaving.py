@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import signal
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from cluster.kubelet.runtimes import reap
 
 GRACE_S = 10.0
 """The grace period of pods when their cluster stops."""
+_ACTOR_TITLES = (b"ray::ActorShell", b"ray::SupervisorShell")
 
 
 def end_pods(folder: str, nodes: Iterable[str]) -> None:
@@ -35,6 +37,27 @@ def _each(folder: str, nodes: Iterable[str], end: Callable[[str], Any]) -> None:
                 end(data_dir)
         except OSError as error:
             raise OSError(f"pods of {node} may still run: {error}") from error
+
+
+def kill_actors(folder: str) -> None:
+    """Kill the cluster's actors on this host, which Ray cannot do without its head.
+
+    An actor is a Ray worker that has one of the cluster's log files open.
+    """
+    logs = os.path.realpath(os.path.join(folder, "logs"))
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if not (process / "cmdline").read_bytes().startswith(_ACTOR_TITLES):
+                continue
+            if any(os.path.dirname(_target(fd)) == logs for fd in (process / "fd").iterdir()):
+                os.kill(int(process.name), signal.SIGKILL)
+
+
+def _target(link: Path) -> str:
+    try:
+        return os.readlink(link)
+    except FileNotFoundError:  # The process has closed the file.
+        return ""
 
 
 def elsewhere(folder: str, nodes: Iterable[str] | None = None) -> None:

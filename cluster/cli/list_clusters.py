@@ -14,7 +14,7 @@ COLUMNS = ("NAME", "STATE", "NODES", "CONTEXT", "FOLDER")
 
 
 def run(output: str) -> None:
-    rows = [_row(name) for name in clusters.names()]
+    rows = [_row(name) for name in (*clusters.names(), *clusters.replicated_names())]
     if output == "json":
         click.echo(
             json.dumps([dict(zip(map(str.lower, COLUMNS), row, strict=True)) for row in rows])
@@ -28,7 +28,8 @@ def run(output: str) -> None:
 def _row(name: str) -> tuple[str, ...]:
     context, folder = kubeconfig.context_name(name), str(clusters.folder(name))
     try:
-        cluster = clusters.load(name)
+        cluster = clusters.load_copy(name)
     except CommandError:
         return name, "unreadable", "", context, folder
-    return name, str(state.of(cluster)), str(cluster.nodes), context, folder
+    found = str(state.of(cluster)) if cluster.folder == folder else "replica"
+    return name, found, str(cluster.nodes), context, folder

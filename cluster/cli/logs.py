@@ -9,21 +9,23 @@ from pathlib import Path
 
 import click
 
-from actors import discovery
+from actors import discovery, ports
 from actors.errors import ActorError
 from actors.placement import Machine, find
-from cluster.cli import clusters, starting
+from cluster.cli import clusters, limits, starting
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
+
+SILENCE_S = 60.0
 
 
 def run(name: str, component: str, follow: bool, tail: int) -> None:
     """Raises CommandError."""
-    cluster = clusters.load(name)
-    path = cluster.path("logs", f"{Path(component).name}.log")
+    cluster = clusters.load_copy(name)
+    path = str(clusters.folder(name) / "logs" / f"{Path(component).name}.log")
     pin = discovery.read(cluster.folder).get(component, {}).get("host", "")
     try:
-        if not cluster.home or pin in ("", cluster.home):
+        if not cluster.home or not pin or (ports.is_this_host(pin) and Path(path).exists()):
             _show(lines(path, follow, tail))
         else:
             _show_from(cluster, Machine.pinned(pin), path, follow, tail)
@@ -52,18 +54,20 @@ def _show_from(cluster: ClusterSpec, known: Machine, path: str, follow: bool, ta
             machine = find(known, ray_host.machines())
             if machine is None:
                 raise CommandError(f"{known.address} is not in the Ray cluster: its log is there")
-            _show(ray_host.follow(machine, f"{__name__}:lines", path, follow, tail))
+            texts = ray_host.follow(machine, f"{__name__}:lines", path, follow, tail, True)
+            _show(limits.each_within(SILENCE_S, f"reading {path}", texts))
         finally:
-            ray_host.disconnect()
+            if not limits.abandoned.is_set():
+                ray_host.disconnect()
     except ActorError as error:
         raise CommandError(str(error), hint="its log is on that machine") from error
 
 
-def lines(path: str, follow: bool, tail: int) -> Iterator[str]:
-    """The last `tail` lines of a file, then new ones as they come."""
+def lines(path: str, follow: bool, tail: int, heartbeat: bool = False) -> Iterator[str]:
+    """Yield the last `tail` lines, then new ones. `heartbeat`: yield "" when there are none."""
     with open(path, encoding="utf-8", errors="replace") as log:
         yield "".join(collections.deque(log, maxlen=tail))
         while follow:
-            if new := log.read():
+            if (new := log.read()) or heartbeat:
                 yield new
             time.sleep(0.2)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import os
 import signal
 import sys
 from pathlib import Path
@@ -11,9 +12,10 @@ from typing import Any
 import click
 
 from actors.version import VERSION
+from cluster.cli import limits
 from cluster.cli.certificates import certificates
 from cluster.cli.chaos import chaos
-from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, CommandError
+from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
 from cluster.cli.hosts import hosts
 from cluster.cli.image import image
 from cluster.cli.nodes import nodes
@@ -31,6 +33,8 @@ from cluster.cli.options import (
     PerSecond,
     Seconds,
     of_cluster,
+    of_copy,
+    of_ending,
 )
 from cluster.cli.store import store
 from cluster.cli.testing import testing
@@ -150,6 +154,13 @@ def cli() -> None:
 @click.option("--restore", default=None, metavar="FILE",
               type=click.Path(exists=True, dir_okay=False),
               help="Start from a backup of the store, ours or etcd's.")  # fmt: skip
+@click.option("--backup-every", type=Seconds(), default="0s", metavar="DURATION",
+              help="Save a backup at this interval (1h) on each host of the store.")  # fmt: skip
+@click.option("--backup-keep", type=click.IntRange(1), default=24, show_default=True,
+              metavar="NUMBER", help="How many scheduled backups each host keeps.")  # fmt: skip
+@click.option("--backup-dir", metavar="DIRECTORY", show_default="~/.raykube/NAME/backups",
+              type=click.Path(file_okay=False, resolve_path=True),
+              help="Where scheduled backups are saved.")  # fmt: skip
 @click.option("--audit-policy", metavar="FILE",
               type=click.Path(exists=True, dir_okay=False, resolve_path=True),
               help="Write an audit log by this policy, in the cluster's folder.")  # fmt: skip
@@ -193,7 +204,7 @@ def start(**options: Any) -> None:
 
 
 @cli.command(epilog=EXIT_CODES)
-@of_cluster
+@of_ending
 @ALL
 @FORCE
 @QUIET
@@ -203,7 +214,7 @@ def stop(**options: Any) -> None:
 
 
 @cli.command(epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @WAIT
 @QUIET
 def upgrade(**options: Any) -> None:
@@ -229,7 +240,7 @@ def clusters(**options: Any) -> None:
 
 
 @cli.command(epilog=EXIT_CODES)
-@of_cluster
+@of_ending
 @ALL
 @FORCE
 @QUIET
@@ -239,22 +250,25 @@ def down(**options: Any) -> None:
 
 
 @cli.command(epilog=EXIT_CODES)
-@of_cluster
+@of_copy
 @OUTPUT
 def status(**options: Any) -> None:
-    """Show every component: where it is, whether it is ready, who leads."""
+    """Show every component: where it is, whether it is ready, who leads.
+
+    The exit code is 5 if the store is down, a disk is full or the supervisor does not respond.
+    """
     _run("status", **options)
 
 
 @cli.command()
-@of_cluster
+@of_copy
 def kubeconfig(**options: Any) -> None:
     """Print the administrator's kubeconfig."""
     _run("show_kubeconfig", **options)
 
 
 @cli.command()
-@of_cluster
+@of_copy
 @click.argument("component")
 @click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
 @click.option("--tail", type=click.IntRange(0), default=200, show_default=True, metavar="LINES")
@@ -297,6 +311,13 @@ def version() -> None:
     click.echo(f"raykube {VERSION} (Ray {ray_version.installed()}, Python {python})")
 
 
+@cli.command("take-over", hidden=True)
+@NAME
+def take_over(name: str) -> None:
+    """Start the supervisor on this host if its own host is lost. Standbys run this command."""
+    importlib.import_module("cluster.cli.supervisors").take_over(name)
+
+
 cli.add_command(certificates)
 cli.add_command(chaos)
 cli.add_command(store)
@@ -307,7 +328,7 @@ cli.add_command(hosts)
 
 
 @cli.command(epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.option("--nodes", type=click.IntRange(1, 20_000), default=100, show_default=True,
               help="Simulated nodes, which the test adds and removes.")  # fmt: skip
 @click.option("--pods", type=click.IntRange(0, 200_000), default=1000, show_default=True)
@@ -340,7 +361,25 @@ def stress(**options: Any) -> None:
 
 
 def main() -> None:
-    """The console script: errors become one clear line, the next step, and an exit code."""
+    """The console script."""
+    try:
+        _main()
+    except SystemExit as stop:
+        _exit_if_blocked(stop.code if isinstance(stop.code, int) else FAILED)
+        raise
+    _exit_if_blocked(OK)
+
+
+def _exit_if_blocked(code: int) -> None:
+    """Skip Ray's exit handlers after a call into Ray was abandoned: they could wait for it."""
+    if limits.abandoned.is_set():
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(code)
+
+
+def _main() -> None:
+    """Turn errors into one clear line, the next step, and an exit code."""
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # as Ctrl-C: nothing is left behind
     try:
         cli(standalone_mode=False)

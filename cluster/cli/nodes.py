@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import NAME, Seconds
+from cluster.cli.options import Seconds, of_cluster
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -21,7 +21,7 @@ def nodes() -> None:
 
 
 @nodes.command("simulate", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.argument("count", type=click.IntRange(0, 20_000))
 @click.option("--prefix", default="sim", show_default=True, help="Nodes are named PREFIX-NUMBER.")
 @click.option("--zones", default="", metavar="A,B,...", help="Spread the nodes over these zones.")
@@ -58,7 +58,7 @@ def simulate(**options: Any) -> None:
 
 
 @nodes.command("remove", epilog=EXIT_CODES)
-@NAME
+@of_cluster
 @click.argument("nodes", nargs=-1)
 @click.option("--all", "everything", is_flag=True, help="Every simulated node.")
 def remove(**options: Any) -> None:

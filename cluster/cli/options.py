@@ -6,7 +6,7 @@ import functools
 import os
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import click
@@ -31,26 +31,48 @@ NAME = click.option(
 )
 
 
-def of_cluster(command: Callable[..., None]) -> Callable[..., None]:
-    """For commands about a cluster that exists: on a Ray cluster they work on every machine."""
+def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Return a decorator for commands that work on every host: see `elsewhere.Need`."""
 
-    @functools.wraps(command)
-    def on_its_machine(ray_address: str, **options: Any) -> None:
-        from cluster.cli import elsewhere
+    def decorate(command: Callable[..., None]) -> Callable[..., None]:
+        @functools.wraps(command)
+        def on_its_host(ray_address: str, **options: Any) -> None:
+            from cluster.cli import elsewhere
 
-        if ray_address or elsewhere.home(options["name"]) is not None:
-            words = elsewhere.without_option(sys.argv[1:])
-            sys.exit(elsewhere.go_on(options["name"], ray_address or AUTO, words))
-        command(**options)
+            name, paths = options["name"], _paths(options)
+            if (
+                code := elsewhere.route(name, ray_address, elsewhere.Need[need], paths)
+            ) is not None:
+                sys.exit(code)
+            command(**options)
 
-    address = click.option(
-        "--ray-address",
-        default="",
-        metavar="ADDRESS",
-        help="Look for the cluster in this Ray cluster (`auto`: the one on this machine), if its "
-        "folder is not here.",
-    )
-    return NAME(address(on_its_machine))
+        address = click.option(
+            "--ray-address",
+            default="",
+            metavar="ADDRESS",
+            help="Look for the cluster in this Ray cluster (`auto`: the one on this host), if its "
+            "directory is not here.",
+        )
+        return NAME(address(on_its_host))
+
+    return decorate
+
+
+of_cluster, of_copy, of_ending = _routed("SUPERVISOR"), _routed("COPY"), _routed("END")
+_FILE_OR_NAME = ("experiment", "faults", "profile", "one", "other")
+
+
+def _paths(options: Mapping[str, Any]) -> dict[str, bool]:
+    """Return the files that the current command names, and for each whether it is an input."""
+    paths: dict[str, bool] = {}
+    for parameter in click.get_current_context().command.params:
+        if not isinstance(value := options.get(parameter.name or ""), str):
+            continue
+        if isinstance(parameter.type, click.Path):
+            paths[value] = parameter.type.exists
+        elif parameter.name in _FILE_OR_NAME and os.path.isfile(value):
+            paths[value] = True
+    return paths
 
 
 AUTO = "auto"
@@ -118,7 +140,7 @@ WAIT = click.option(
 FORCE = click.option(
     "--force",
     is_flag=True,
-    help="Go on although a machine cannot be reached: what is there of the cluster stays there.",
+    help="Continue although a host or Ray does not respond. Pods and files there are left behind.",
 )
 ALL = click.option("--all", "everything", is_flag=True, help="Every cluster of this user.")
 QUIET = click.option("-q", "--quiet", is_flag=True)

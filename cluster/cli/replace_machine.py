@@ -20,7 +20,7 @@ from cluster.cli import (
 from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.starting import Deadline
-from cluster.compose import ClusterSpec
+from cluster.compose import ClusterSpec, per_host
 
 REPLACED_S = 60.0
 """What runs is stopped first, for which it has some time."""
@@ -62,7 +62,7 @@ class Lost:
         }
         return cls(
             [name for name, kind in there.items() if kind == STORE],
-            [name for name, kind in there.items() if kind not in (STORE, NODE)],
+            [name for name, kind in there.items() if kind not in (STORE, NODE, *per_host.KINDS)],
             any(e["kind"] == SERVER and e["phase"] != Phase.AWAY for e in picture.values()),
         )
 

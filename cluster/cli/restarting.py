@@ -10,9 +10,9 @@ from actors import control, discovery
 from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.starting import Deadline
-from cluster.compose import ClusterSpec
+from cluster.compose import ClusterSpec, per_host
 
-ORDER = ("store", "api-server", "controller-manager", "scheduler", "fleet", "node")
+ORDER = ("store", "api-server", "controller-manager", "scheduler", "fleet", "node", *per_host.KINDS)
 """Restart order: a component before those that depend on it."""
 RESTART_S = 60.0
 """How long an actor may take to stop; the supervisor kills it after 25 s."""

@@ -10,5 +10,5 @@ from cluster.cli import clusters
 
 
 def run(name: str) -> None:
-    cluster = clusters.load(name)
+    cluster = clusters.load_copy(name)
     click.echo(Path(cluster.path("kubeconfig")).read_text(encoding="utf-8"), nl=False)

@@ -22,7 +22,6 @@ from cluster.cli import (
     state,
 )
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.options import AUTO
 from cluster.cli.progress import Progress
 from cluster.cli.rootless import entering, namespaces
 from cluster.cli.starting import Deadline
@@ -34,6 +33,7 @@ FIXED = (
 )  # fmt: skip
 """Fields that cannot change after the cluster was made."""
 _FIELDS = {
+    "backup_every": "backup_every_s",
     "kubelet_config": "kubelet",
     "machine_grace_period": "machine_grace_period_s",
     "pod_network": "pod_networks",
@@ -44,8 +44,8 @@ _FIELDS = {
 
 def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
     """Does nothing if it runs already. Raises CommandError."""
-    if elsewhere.home(name) is not None:
-        sys.exit(elsewhere.go_on(name, ray_address or AUTO, sys.argv[1:]))
+    if (code := elsewhere.route(name, ray_address, elsewhere.Need.START, {})) is not None:
+        sys.exit(code)
     cluster, progress = clusters.load(name), Progress(quiet=quiet)
     if state.of(cluster) is state.State.STOPPED:
         _start(cluster, ray_address, Deadline(wait), progress)

@@ -27,6 +27,7 @@ from cluster.cli import (
     pod_networks,
     proxy_modes,
     sharing,
+    supervisors,
 )
 from cluster.cli.errors import EXISTS, NOT_READY, CommandError
 from cluster.cli.progress import Progress
@@ -79,7 +80,8 @@ def start(
 
         ray_host.connect(ray_address, cluster.name, node_address)
         try:
-            return _launch(cluster, ray_address, restore, deadline, progress, must=must)
+            with supervisors.starting_alone(cluster):
+                return _launch(cluster, ray_address, restore, deadline, progress, must=must)
         finally:
             ray_host.disconnect()
 
@@ -137,8 +139,7 @@ def _launch(
         from cluster.cli import store_backup
 
         store_backup.restore_cluster(cluster, plan, own, restore)
-    actors = ray_host.Plan(cluster.name, cluster.folder, plan.actors, plan.repairs)
-    ray_host.launch(actors, own.pin, deadline.left_s())
+    ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
     return cluster
 
 
@@ -196,6 +197,7 @@ def ray_address_of(cluster: compose.ClusterSpec) -> str:
 def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
     """Raises CommandError, which names what is not ready."""
     expected = Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
+    expected += supervisors.standby_names(cluster)
     with progress.step(f"Waiting until {len(expected)} components are ready"):
         while missing := unready(cluster.folder, expected):
             if deadline.left_s() == 0:

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import NAME, OUTPUT, Seconds, of_cluster
+from cluster.cli.options import OUTPUT, Seconds, of_cluster, of_copy
 
 
 def _run(module: str, verb: str, **options: Any) -> None:
@@ -24,7 +24,7 @@ def store() -> None:
 
 
 @store.command("members")
-@of_cluster
+@of_copy
 @OUTPUT
 def members(**options: Any) -> None:
     """List the members: their ids and addresses, and who votes."""
@@ -32,7 +32,7 @@ def members(**options: Any) -> None:
 
 
 @store.command("status")
-@of_cluster
+@of_copy
 @OUTPUT
 def status(**options: Any) -> None:
     """Show each member's health, leader, term, revision, applied index and size."""
@@ -62,10 +62,13 @@ def replace_member(**options: Any) -> None:
 
 
 @store.command("snapshot", epilog=EXIT_CODES)
-@NAME
+@of_copy
 @click.argument("file", type=click.Path(dir_okay=False))
 def snapshot(**options: Any) -> None:
-    """Save all objects to FILE, in etcd's format (`etcdctl snapshot status FILE`)."""
+    """Save all objects to FILE, in etcd's format (`etcdctl snapshot status FILE`).
+
+    One responding member is enough. Without a quorum the backup may lack the last writes.
+    """
     _run("backup", "snapshot", **options)
 
 
@@ -83,6 +86,6 @@ def snapshot(**options: Any) -> None:
 def restore(**options: Any) -> None:
     """Create the data folders of a new store from FILE, a backup of this store or of an etcd.
 
-    For a whole cluster on this machine use `raykube up --restore FILE`.
+    For a whole cluster use `raykube up --restore FILE`.
     """
     _run("backup", "restore_folders", **options)

@@ -2,62 +2,51 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import shutil
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 import click
 
 from actors.placement import Machine
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli import clusters, store_client
+from cluster.cli import clusters
 from cluster.cli.errors import EXISTS, USAGE, CommandError
+from cluster.compose import backups
+from cluster.compose.readdressing import RangeTooSmall, Readdressing
 from raftstore.backup.records import InvalidBackup
-from raftstore.backup.restoring import FolderInUse, Restored, restore
-from raftstore.backup.saving import Saved, save
-from raftstore.client import StoreClient
+from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
+from raftstore.errors import StoreError
 
-KEYS = ".encryption.yaml"
-PIECE_S = 30.0
-"""How long a member may take for one piece of a backup."""
+CHUNK_BYTES = 16 << 20
+"""The most data that one Ray call sends to a member's host."""
 
 
 def snapshot(name: str, file: str) -> None:
     """Raises CommandError."""
-    with _told(file):
-        saved = store_client.run(clusters.load(name), lambda client: _save(client, file))
+    try:
+        with _reported(file):
+            backup = asyncio.run(backups.take(clusters.load_copy(name).folder, file))
+    except StoreError as error:
+        hint = f"see `raykube store status --name {name}`"
+        raise CommandError(f"failed to save {file}: {error}", hint=hint) from error
+    saved = backup.saved
     click.echo(f"{file}: revision {saved.revision}, {saved.records} records, verified")
-    keys = _keep_keys(clusters.load(name), file)
-    if keys:
-        click.echo(f"{keys}: the keys of the secrets in it; keep both, and keep them apart")
+    if backup.keys_file:
+        click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
+    if not backup.has_quorum:
+        text = f"the store has no quorum: the backup of {backup.member} may lack the last writes"
+        click.echo(f"warning: {text}", err=True)
 
 
 def keys_of(file: str) -> str:
-    """Where the keys of a backup stand."""
-    return f"{file}{KEYS}"
-
-
-def _keep_keys(cluster: compose.ClusterSpec, file: str) -> str:
-    """Secrets stand encrypted in a backup too: without these it does not hold them."""
-    source, target = cluster.path(*compose.ENCRYPTION), keys_of(file)
-    if not os.path.exists(source):
-        return ""
-    descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as out, open(source, "rb") as held:
-        out.write(held.read())
-    return target
-
-
-async def _save(client: StoreClient, file: str) -> Saved:
-    """Of the member that is furthest: all that was acknowledged before is in it."""
-    revision = (await client.range(b"\0", count_only=True)).revision
-    furthest = max(await client.status(), key=lambda status: status.revision)
-    async with client.member(furthest.address, PIECE_S) as member:
-        saved = await save(system_seams().disk, file, member.export())
-    if saved.revision < revision:
-        raise CommandError(f"{file} ends at revision {saved.revision} of {revision}: try again")
-    return saved
+    """Return the path of the file with the keys of a backup's Secrets."""
+    return f"{file}{backups.KEYS}"
 
 
 def restore_folders(
@@ -72,21 +61,48 @@ def restore_folders(
 
 def restore_cluster(
     cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str
-) -> str:
-    """Fill the folders of a cluster's members before they start; what was restored, in words.
-
-    Raises CommandError.
-    """
+) -> None:
+    """Fill the members' directories on their hosts. Raises CommandError, HostUnavailable."""
     members = plan.layout.members
-    away = [member.name for member in members if member.machine != own]
-    if away:
-        raise CommandError(
-            f"--restore fills folders on this machine only, and {', '.join(away)} run elsewhere",
-            hint="use `raykube store restore` where they run",
-            code=USAGE,
-        )
     peers = {m.name: compose.store_address(members, m, compose.PEER_PORT) for m in members}
-    return _summary(_restore(file, {name: cluster.path("store", name) for name in peers}, peers))
+    edit = Readdressing(cluster, plan.layout, plan.authority.certificate)
+    with tempfile.TemporaryDirectory(dir=cluster.folder) as staging:
+        _restore(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)
+        for member in members:
+            source, target = Path(staging, member.name), cluster.path("store", member.name)
+            if member.machine == own:
+                source.rename(target)
+            else:
+                _send(source, member.machine, target)
+                shutil.rmtree(source)
+    _sync(cluster.path("store"))
+
+
+def _send(source: Path, host: Machine, target: str) -> None:
+    from actors.hosts import ray as ray_host
+
+    for path in source.iterdir():
+        with path.open("rb") as file:
+            while chunk := file.read(CHUNK_BYTES):
+                place = target, path.name, file.tell() - len(chunk)
+                ray_host.ask(host, f"{__name__}:receive", *place, chunk)
+
+
+def receive(directory: str, name: str, offset: int, chunk: bytes) -> None:
+    """Append a chunk durably to a file of a member. Raises OSError if the file was there before."""
+    for each in (os.path.dirname(directory), directory):
+        os.makedirs(each, mode=0o700, exist_ok=True)
+    flags = os.O_APPEND if offset else os.O_CREAT | os.O_EXCL
+    with os.fdopen(os.open(f"{directory}/{name}", os.O_WRONLY | flags, 0o600), "wb") as file:
+        file.write(chunk)
+        file.flush()
+        os.fsync(file.fileno())
+    _sync(directory, os.path.dirname(directory))
+
+
+def _sync(*directories: str) -> None:
+    for directory in directories:
+        system_seams().disk.sync_folder(directory)
 
 
 def _restore(
@@ -96,10 +112,13 @@ def _restore(
     bump_revision: int = 0,
     *,
     checked: bool = True,
+    edit: Edit | None = None,
 ) -> Restored:
     disk = system_seams().disk
-    with _told(file):
-        return restore(disk, file, folders, peers, checked=checked, bump_revision=bump_revision)
+    with _reported(file):
+        return restore(
+            disk, file, folders, peers, checked=checked, bump_revision=bump_revision, edit=edit
+        )
 
 
 def _summary(restored: Restored) -> str:
@@ -115,10 +134,13 @@ def _member(text: str) -> tuple[str, str]:
 
 
 @contextmanager
-def _told(file: str) -> Iterator[None]:
+def _reported(file: str) -> Iterator[None]:
     try:
         yield
     except InvalidBackup as error:
         raise CommandError(f"{file} is no backup that can be used: {error}") from error
+    except RangeTooSmall as error:
+        hint = "give a larger --service-cluster-ip-range"
+        raise CommandError(str(error), hint=hint, code=USAGE) from error
     except FolderInUse as error:
         raise CommandError(str(error), hint="restore into a new folder", code=EXISTS) from error

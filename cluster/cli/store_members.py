@@ -22,7 +22,7 @@ STATUS_COLUMNS = (
 
 def show_members(name: str, output: str) -> None:
     """Raises CommandError."""
-    known = store_client.run(clusters.load(name), lambda client: client.member_list())
+    known = store_client.run(clusters.load_copy(name), lambda client: client.member_list())
     if output == "json":
         click.echo(json.dumps([member._asdict() for member in known.members], indent=2))
         return
@@ -31,7 +31,7 @@ def show_members(name: str, output: str) -> None:
 
 def show_status(name: str, output: str) -> None:
     """Raises CommandError."""
-    found = store_client.run(clusters.load(name), lambda client: client.status())
+    found = store_client.run(clusters.load_copy(name), lambda client: client.status())
     if output == "json":
         click.echo(json.dumps([status._asdict() for status in found], indent=2))
         return

@@ -12,7 +12,7 @@ from actors.errors import ActorError
 from actors.placement import Machine
 from actors.supervision import Phase
 from cluster import compose
-from cluster.cli import clusters, connections, key_files, machines, sharing, starting
+from cluster.cli import clusters, connections, key_files, machines, sharing, starting, supervisors
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 
@@ -29,6 +29,17 @@ def move(cluster: ClusterSpec, member: str) -> ActorSpec:
     """
     with joined(cluster) as live:
         return _move(cluster, member, live)
+
+
+def move_per_host_actors(cluster: ClusterSpec) -> None:
+    """Run standbys and scheduled backups where the members are now. Raises CommandError."""
+    if not cluster.moved:
+        return
+    used = [each.machine for each in machines.recall(cluster.folder) if not each.came_later]
+    try:
+        supervisors.follow_members(cluster, compose.layout(cluster, used))
+    except ActorError as error:
+        raise CommandError(f"failed to move the standbys: {error}", hint="try again") from error
 
 
 @contextlib.contextmanager

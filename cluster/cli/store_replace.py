@@ -84,6 +84,7 @@ def replace_member(name: str, member: str, wait: float) -> None:
 
     with files.locked(cluster.folder):  # the supervisor may be at it
         replaced = store_client.run(cluster, work)
+        store_moving.move_per_host_actors(clusters.load(name))
     if replaced:
         click.echo(f"{member} is in sync again and votes")
         for kept in _set_aside(cluster, member):

@@ -48,7 +48,7 @@ _USER = {
 
 def run(name: str) -> None:
     """Raises CommandError if there is no such cluster."""
-    clusters.load(name)
+    clusters.directory_here(name)
     words = _ROOT if os.geteuid() == 0 else _USER
     values = {
         "name": name,

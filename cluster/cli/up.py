@@ -16,6 +16,7 @@ from cluster.cli import (
     clusters,
     connections,
     down,
+    elsewhere,
     kubeconfig,
     pod_networks,
     proxy_modes,
@@ -45,6 +46,7 @@ def run(name: str, given: Collection[str], **options: Any) -> None:
     `given`: the names of the options that the person has given.
     """
     if state.exists_stopped(name):
+        elsewhere.check_is_newest(name, options["ray_address"])
         former = starting.ray_address_of(clusters.load(name))
         options["ray_address"] = options["ray_address"] or former
         start.again(name, given, _settings(options), options)
@@ -133,6 +135,9 @@ def _settings(options: Mapping[str, Any]) -> dict[str, Any]:
         "proxies": getproxies_environment(),
         "kubelet": settings_files.kubelet(options["kubelet_config"]),
         "etcd": options["etcd"],
+        "backup_every_s": options["backup_every"],
+        "backup_keep": options["backup_keep"],
+        "backup_dir": options["backup_dir"] or "",
         "audit_policy": settings_files.audit_policy(options["audit_policy"]),
         "scheduler_configuration": settings_files.scheduler(options["scheduler_config"]),
     }

@@ -10,7 +10,16 @@ from actors import discovery
 from actors.errors import ActorError
 from actors.hosts import ray_head
 from cluster import compose
-from cluster.cli import clusters, key_files, machines, restarting, start, starting, state
+from cluster.cli import (
+    clusters,
+    key_files,
+    machines,
+    restarting,
+    start,
+    starting,
+    state,
+    supervisors,
+)
 from cluster.cli.errors import STOPPED, CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.starting import Deadline
@@ -63,8 +72,7 @@ def _replace_supervisor(cluster: compose.ClusterSpec, deadline: Deadline) -> Non
             plan = compose.plan(cluster, used, key_files.read(cluster, used))
             starting.save(cluster, plan, address)
             machines.remember(cluster.folder, plan, used, own)
-            actors = ray_host.Plan(cluster.name, cluster.folder, plan.actors, plan.repairs)
-            ray_host.relieve(actors, own.pin, deadline.left_s())
+            ray_host.relieve(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
         finally:
             ray_host.disconnect()
     except ActorError as error:

@@ -35,7 +35,7 @@ class ClusterSpec:
     folder: str
     network: int
     home: str = ""
-    """The `Machine.pin` of the one with the folder, where others may look for it; else ""."""
+    """The `Machine.pin` of the supervisor's host; "" with a private Ray head."""
     members: int = 3
     api_servers: int = 1
     api_port: int = 6443
@@ -111,6 +111,11 @@ class ClusterSpec:
     """The ranges of pods, one of each IP family; "": one of IPv4 that follows from `network`."""
     service_cluster_ip_range: str = ""
     """The same of Services."""
+    backup_every_s: float = 0.0
+    """The interval of scheduled backups; 0 turns them off."""
+    backup_keep: int = 24
+    backup_dir: str = ""
+    """The directory of scheduled backups on each host; "" for `backups` in the cluster's own."""
 
     def to_dict(self) -> dict[str, Any]:
         return asdict(self)

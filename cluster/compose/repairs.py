@@ -1,4 +1,4 @@
-"""What heals a cluster by itself: commands that the supervisor runs."""
+"""The commands that the supervisor runs when a restart cannot fix a component."""
 
 from __future__ import annotations
 
@@ -9,16 +9,24 @@ from actors.repairs import AWAY, Repair
 from cluster.compose.cluster_spec import ClusterSpec
 
 WITHOUT_NODES = ("store", "api-server", "controller-manager", "scheduler", "fleet")
+DAMAGED = ("CorruptLog:", "CorruptSnapshot:", "is not the one that the others know")
+"""Parts of the errors of a member whose directory is damaged or was wiped."""
+
+
+def command(cluster: str, *words: str) -> tuple[str, ...]:
+    """Return Python's arguments for a raykube command."""
+    return ("-m", "cluster.cli", *words, "--name", cluster)
+
+
+def environment(folder: str) -> dict[str, str]:
+    return {"RAYKUBE_HOME": os.path.dirname(folder)}
 
 
 def repairs(cluster: ClusterSpec) -> Iterator[Repair]:
-    def command(*words: str) -> tuple[str, ...]:
-        return ("-m", "cluster.cli", *words, "--name", cluster.name)
-
-    home = {"RAYKUBE_HOME": os.path.dirname(cluster.folder)}
+    home = environment(cluster.folder)
     if cluster.members > 1:
-        replace_member = command("store", "replace-member", "{name}")
-        yield Repair(("store",), ("CorruptLog:", "CorruptSnapshot:"), replace_member, home)
+        replace_member = command(cluster.name, "store", "replace-member", "{name}")
+        yield Repair(("store",), DAMAGED, replace_member, home)
     if grace_s := cluster.machine_grace_period_s:
-        replace_machine = command("replace-machine", "{machine}")
+        replace_machine = command(cluster.name, "replace-machine", "{machine}")
         yield Repair(WITHOUT_NODES, (AWAY,), replace_machine, home, grace_s)

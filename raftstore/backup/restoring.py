@@ -11,7 +11,8 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from itertools import chain
+from typing import Any, NamedTuple, Protocol
 
 from actors.seams import Disk
 from raftstore.backup.file import Backup
@@ -20,6 +21,7 @@ from raftstore.raft.consensus import Position
 from raftstore.raft.folder import BootstrapConfig, write
 from raftstore.raft.snapshot import SnapshotWriter
 from raftstore.state import chunks
+from raftstore.types import KeyValue
 
 START = Position(1, 1)
 
@@ -35,6 +37,16 @@ class Restored(NamedTuple):
     compacted_revision: int
 
 
+class Edit(Protocol):
+    """Changes some keys of a backup during a restore, in one additional revision."""
+
+    def reads(self, key: bytes) -> bool: ...
+
+    def changes(self, values: Mapping[bytes, bytes]) -> Mapping[bytes, bytes | None]:
+        """Return new values, given the current ones of the keys read. None deletes a key."""
+        ...
+
+
 def restore(
     disk: Disk,
     path: str,
@@ -43,6 +55,7 @@ def restore(
     *,
     checked: bool = True,
     bump_revision: int = 0,
+    edit: Edit | None = None,
 ) -> Restored:
     """Make the data folder of every member: `folders` by name, `peers` name to address.
 
@@ -56,7 +69,8 @@ def restore(
             raise FolderInUse(f"{folder} is not empty")
     file = disk.open(path)
     try:
-        return _write_all(disk, Backup(file, checked=checked), folders, peers, bump_revision)
+        head, pieces = _state(Backup(file, checked=checked), bump_revision, edit)
+        return _write_all(disk, head, pieces, folders, peers)
     except BaseException:
         for folder in folders.values():
             for name in disk.list(folder):
@@ -68,12 +82,11 @@ def restore(
 
 def _write_all(
     disk: Disk,
-    backup: Backup,
+    head: Sequence[Any],
+    pieces: Iterable[Any],
     folders: Mapping[str, str],
     peers: Mapping[str, str],
-    bump: int,
 ) -> Restored:
-    head, pieces = _state(backup, bump)
     founders = {name: (address,) for name, address in peers.items()}
     bootstrap = BootstrapConfig("", founders, secrets.token_hex(8))
     writers = [_writer(disk, folder, bootstrap, head) for folder in folders.values()]
@@ -95,13 +108,36 @@ def _writer(
     return SnapshotWriter(disk, folder, START, [bootstrap.configuration().pack(), head])
 
 
-def _state(backup: Backup, bump_revision: int) -> tuple[list[Any], Iterable[Any]]:
+def _edited(backup: Backup, edit: Edit) -> list[KeyValue]:
+    """Return the records of the revision that follows the backup's last one."""
+    newest = {kv.key: kv for records in backup.records() for kv in records if edit.reads(kv.key)}
+    current = {key: kv for key, kv in newest.items() if kv.version}
+    changes = edit.changes({key: kv.value for key, kv in current.items()})
+    revision, records = backup.revision + 1, []
+    for key, value in sorted(changes.items()):
+        old = current.get(key, KeyValue(key, b"", revision, revision, 0))
+        if value is not None:
+            records.append(
+                old._replace(value=value, mod_revision=revision, version=old.version + 1)
+            )
+        elif old.version:
+            records.append(KeyValue(key, b"", 0, revision, 0))
+    return records
+
+
+def _state(
+    backup: Backup, bump_revision: int, edit: Edit | None
+) -> tuple[list[Any], Iterable[Any]]:
     """Head and chunks of a snapshot (see `ReplicatedState.cut`)."""
     finished, scheduled = backup.compacted
     head = list(backup.head)
+    records: Iterable[list[KeyValue]] = backup.records()
+    if edit is not None and (edited := _edited(backup, edit)):
+        records = chain(records, [edited])
+        head[0] += 1
     if not bump_revision and scheduled == finished:
-        return head, chunks(map(tuple, backup.records()))
-    store = MvccStore.restore(head[0], finished, backup.records())
+        return head, chunks(map(tuple, records))
+    store = MvccStore.restore(head[0], finished, records)
     compact_to = head[0] if bump_revision else scheduled
     if compact_to > finished:
         store.compact(compact_to)

@@ -14,6 +14,8 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from cluster.cli.errors import NOT_READY, OK
+
 ROOT = Path(__file__).parents[3]
 RAYKUBE = [sys.executable, "-c", "from cluster.cli.main import main; main()"]
 
@@ -59,7 +61,10 @@ class Cluster:
         return answer
 
     def components(self) -> dict[str, Any]:
-        picture: dict[str, Any] = json.loads(self.raykube("status", "-o", "json").stdout)
+        """Return the state of all components, also while the cluster is unhealthy."""
+        done = self.raykube("status", "-o", "json", check=False)
+        assert done.returncode in (OK, NOT_READY), done.stderr
+        picture: dict[str, Any] = json.loads(done.stdout)
         return picture
 
     def leader(self, kind: str) -> str:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import threading
 from pathlib import Path
 from typing import Any
 
+import pytest
 from patience import eventually
 
 from actors.seams import system_seams
@@ -71,6 +73,20 @@ def test_a_member_with_a_damaged_log_is_refused_and_replaced(cluster: Any, names
     eventually(lambda: _hashes(cluster) == 1, "all members hold the same")
     cluster.raykube("kill", victim)
     eventually(lambda: cluster.components()[victim]["ready"], f"{victim} is back")
+
+
+@pytest.mark.more
+def test_a_member_whose_directory_was_wiped_is_replaced(cluster: Any) -> None:
+    def member_id() -> str:
+        members = json.loads(cluster.raykube("store", "members", "-o", "json").stdout)
+        return next(m["id"] for m in members if m["name"] == "store-2" and not m["learner"])
+
+    before = member_id()
+    cluster.raykube("kill", "store-2", "--hold", "1h")
+    eventually(lambda: "held down" in cluster.components()["store-2"]["detail"])
+    shutil.rmtree(cluster.folder / "store" / "store-2")
+    cluster.raykube("kill", "store-2", "--release")
+    eventually(lambda: member_id() != before and _hashes(cluster) == 1)
 
 
 def _voters(cluster: Any) -> int:

@@ -8,7 +8,7 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import clusters, elsewhere, logs, lost, sharing, store_moving
+from cluster.cli import clusters, elsewhere, forwarding, logs, lost, sharing, store_moving
 from cluster.cli.errors import CommandError
 
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
@@ -19,21 +19,22 @@ def test_a_machine_with_a_part_of_a_cluster_knows_where_its_folder_is() -> None:
     (node,) = [a for a in compose.plan(spec, [A, B]).actors if a.name == "node-1"]
     written = {path: content for path, content in node.files}
     path = clusters.folder("one") / compose.HOME
-    assert elsewhere.home("one") is None
+    folder, need = spec.folder, elsewhere.Need.SUPERVISOR
+    assert elsewhere.runs_here(folder, need, is_directed=False)  # to report that there is none
     path.parent.mkdir(parents=True)
     path.write_bytes(written[str(path)])
-    assert elsewhere.home("one") == Machine.pinned(A.pin)
+    assert not elsewhere.runs_here(folder, need, is_directed=False)
     (path.parent / "cluster.json").touch()
-    assert elsewhere.home("one") is None  # it is here
+    assert elsewhere.runs_here(folder, need, is_directed=False)
 
 
 @pytest.mark.parametrize("given", [["--ray-address", "auto"], ["--ray-address=auto"]])
 def test_the_command_there_is_the_same_but_for_the_way_to_it(given: list[str]) -> None:
-    assert elsewhere.without_option(["logs", *given, "store-0"]) == ["logs", "store-0"]
+    assert forwarding.without_option(["logs", *given, "store-0"]) == ["logs", "store-0"]
 
 
 def test_what_the_command_says_comes_back_with_its_exit_code(tmp_path: Path) -> None:
-    said = list(elsewhere.run(str(tmp_path / "one"), ["status"]))
+    said = list(forwarding.run(str(tmp_path / "one"), ["status"], {}))
     assert said[-1] == (0, b"3")
     assert b"no cluster named one" in b"".join(text for kind, text in said if kind == 2)
 

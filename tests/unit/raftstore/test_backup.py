@@ -247,3 +247,28 @@ def test_a_backup_that_may_only_be_read_is_restored(tmp_path: pathlib.Path) -> N
     path, _ = saved(tmp_path, filled())
     pathlib.Path(path).chmod(0o400)
     assert Backup(SystemDisk().open(path)).revision == filled().machine.store.revision
+
+
+class Renaming:
+    def reads(self, key: bytes) -> bool:
+        return key.startswith(b"k")
+
+    def changes(self, values: Any) -> dict[bytes, bytes | None]:
+        assert b"k4" not in values, "it was deleted"
+        return {b"k0": values[b"k0"] + b"!", b"k2": None, b"k4": values[b"k2"], b"absent": None}
+
+
+@pytest.mark.parametrize("bump", [0, 10])
+def test_an_edit_is_one_more_revision(tmp_path: pathlib.Path, bump: int) -> None:
+    state = filled()
+    path, before = saved(tmp_path, state)
+    machine, outcome = restored(tmp_path, path, edit=Renaming(), bump_revision=bump)
+    old, new = (
+        {kv.key: kv for kv in m.read(Range(b"k", b"l")).kvs} for m in (state.machine, machine)
+    )
+    revision = before.revision + 1
+    assert outcome.revision == revision + bump
+    assert new.pop(b"k4")[1:5] == (old.pop(b"k2").value, revision, revision, 1)
+    first = old.pop(b"k0")
+    assert new.pop(b"k0")[1:5] == (b"v49!", first.create_revision, revision, first.version + 1)
+    assert new == old

@@ -1,0 +1,99 @@
+"""Copies of the small files in a cluster's directory, from which another host can take over."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from actors import files
+from actors.fencing import Term
+
+DIRECTORY = "replica"
+TERM = "term.json"
+
+
+class Version(NamedTuple):
+    """Orders the copies of one cluster. `cluster` distinguishes clusters that share a name."""
+
+    term: Term
+    changed_ns: int
+    cluster: str
+
+
+class Replica(NamedTuple):
+    version: Version
+    contents: Mapping[str, bytes]
+    """By path, relative to the cluster's directory."""
+
+
+def read_term(folder: str) -> tuple[Term, str]:
+    """Return the directory's term and the cluster's id. Older directories have term 0 and no id."""
+    try:
+        saved = json.loads(Path(folder, TERM).read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        return Term(), ""
+    return Term(saved["number"], saved["host"]), saved["cluster"]
+
+
+def begin_term(folder: str, host: str) -> Term:
+    """Durably record the next term, for a supervisor that is about to start on `host`."""
+    last, cluster = read_term(folder)
+    term = Term(last.number + 1, host)
+    saved = term._asdict() | {"cluster": cluster or os.urandom(8).hex()}
+    files.replace_json(Path(folder, TERM), saved)
+    return term
+
+
+def version(folder: str, names: Iterable[str]) -> Version:
+    changed_ns = 0
+    for name in names:
+        with contextlib.suppress(FileNotFoundError):
+            changed_ns = max(changed_ns, Path(folder, name).stat().st_mtime_ns)
+    term, cluster = read_term(folder)
+    return Version(term, changed_ns, cluster)
+
+
+def read(folder: str, names: Iterable[str]) -> Replica:
+    """Read those of the files that exist. A write during the call leads to a newer version."""
+    names = list(names)
+    found, contents = version(folder, names), {}
+    for name in names:
+        with contextlib.suppress(FileNotFoundError):
+            contents[name] = Path(folder, name).read_bytes()
+    return Replica(found, contents)
+
+
+def write(folder: str, replica: Replica) -> None:
+    """Write the files in their order, for their owner only, and keep their version."""
+    for name, content in replica.contents.items():
+        path = Path(folder, name)
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        files.replace(path, content)
+        os.utime(path, ns=(replica.version.changed_ns, replica.version.changed_ns))
+
+
+def path(folder: str) -> str:
+    """Return the directory of this host's replica."""
+    return os.path.join(folder, DIRECTORY)
+
+
+def keep(folder: str, replica: Replica) -> None:
+    """Replace this host's replica in one step: a crash leaves the old or the new one complete."""
+    link = Path(path(folder))
+    old = link.resolve() if link.is_symlink() else None
+    new = Path(tempfile.mkdtemp(prefix=f".{DIRECTORY}-", dir=folder))
+    try:
+        write(str(new), replica)
+        files.replace_link(link, new.name)
+    except OSError:
+        if link.resolve() != new.resolve():
+            shutil.rmtree(new, ignore_errors=True)
+        raise
+    if old is not None:
+        shutil.rmtree(old, ignore_errors=True)

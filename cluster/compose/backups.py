@@ -1,0 +1,161 @@
+"""Saves backups of a cluster's store: on request, or on a schedule with retention."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import re
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from actors import files
+from actors.component import Config, Health
+from actors.seams import Seams, system_seams
+from actors.tasks import Tasks
+from cluster.compose import copies, store_access
+from cluster.compose.actor_spec_builder import ENCRYPTION
+from raftstore.backup.records import InvalidBackup
+from raftstore.backup.saving import Saved, save
+from raftstore.client import StoreClient
+from raftstore.errors import StoreError, Unavailable
+
+log = logging.getLogger(__name__)
+
+KEYS = ".encryption.yaml"
+"""The suffix of the file with the keys of the Secrets in a backup."""
+QUORUM_S = 10.0
+PIECE_S = 30.0
+"""How long a member may take for one piece of a backup."""
+RETRY_S = 30.0
+_TIME = "%Y%m%dT%H%M%SZ"
+
+
+class Backup(NamedTuple):
+    """Without `has_quorum`, the backup may lack the last acknowledged writes."""
+
+    saved: Saved
+    member: str
+    has_quorum: bool
+    keys_file: str
+
+
+async def take(folder: str, file: str) -> Backup:
+    """Save a backup from the member with the highest revision. `folder` may be a replica.
+
+    Raises StoreError, InvalidBackup, OSError.
+    """
+    addresses = list(store_access.client_addresses(folder).values())
+    client = StoreClient(addresses, store_access.certificates(folder), QUORUM_S)
+    await client.start(system_seams())
+    try:
+        try:
+            committed = (await client.range(b"\0", count_only=True)).revision
+        except Unavailable:
+            committed = None
+        running = [status for status in await client.status() if status.healthy]
+        if not running:
+            raise Unavailable("no member of the store responds")
+        furthest = max(running, key=lambda status: status.revision)
+        if committed is not None and furthest.revision < committed:
+            raise Unavailable(f"no responding member has reached revision {committed} yet")
+        async with client.member(furthest.address, PIECE_S) as member:
+            saved = await save(system_seams().disk, file, member.export())
+    finally:
+        await client.stop()
+    os.chmod(file, 0o600)
+    return Backup(saved, furthest.name, committed is not None, _save_keys(folder, file))
+
+
+def _save_keys(folder: str, file: str) -> str:
+    """Copy the keys of the Secrets, which are encrypted in a backup too."""
+    source = Path(folder, *ENCRYPTION)
+    if not source.exists():
+        return ""
+    files.replace(Path(file + KEYS), source.read_bytes())
+    return file + KEYS
+
+
+class Series(NamedTuple):
+    """Names the scheduled backups of one cluster on one host. Other files are never deleted."""
+
+    cluster: str
+    host: str
+
+    @property
+    def _suffix(self) -> str:
+        return f"-{self.host}.db" if self.host else ".db"
+
+    def name(self, time_s: float) -> str:
+        return f"{self.cluster}-{datetime.fromtimestamp(time_s, UTC):{_TIME}}{self._suffix}"
+
+    def times(self, names: Iterable[str]) -> list[float]:
+        """Return the times of this series' backups among these file names, oldest first."""
+        pattern = re.compile(
+            rf"{re.escape(self.cluster)}-(\d{{8}}T\d{{6}}Z){re.escape(self._suffix)}"
+        )
+        found = filter(None, map(pattern.fullmatch, names))
+        return sorted(datetime.fromisoformat(each[1]).timestamp() for each in found)
+
+
+def wait_s(times: Iterable[float], every_s: float, now_s: float) -> float:
+    """Return the time until the next backup. Backups dated in the future do not delay it."""
+    past = [each for each in times if each <= now_s]
+    return max(0.0, max(past) + every_s - now_s) if past else 0.0
+
+
+class ScheduledBackups:
+    """The component. Its config has `cluster`, `folder`, `directory`, `host`, `every_s`, `keep`."""
+
+    address = None
+
+    def __init__(self) -> None:
+        self._tasks = Tasks()
+        self._problem = ""
+
+    async def start(self, seams: Seams, config: Config) -> None:
+        self._config, self._clock = config, seams.clock
+        self._series = Series(config["cluster"], config["host"])
+        self._directory = Path(config["directory"])
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._tasks.keep("backups", self._run)
+
+    async def stop(self) -> None:
+        await self._tasks.stop()
+
+    async def health(self) -> Health:
+        times = self._times()
+        last = f"last backup: {self._series.name(times[-1])}" if times else "no backup yet"
+        return Health(not self._problem, self._problem or last)
+
+    def _times(self) -> list[float]:
+        return self._series.times(path.name for path in self._directory.glob("*.db"))
+
+    async def _run(self) -> None:
+        every_s = self._config["every_s"]
+        await self._clock.sleep(min(every_s, RETRY_S))  # The store starts at the same time.
+        while True:
+            await self._clock.sleep(wait_s(self._times(), every_s, self._clock.wall()))
+            try:
+                await asyncio.to_thread(self._back_up)
+                self._problem = ""
+            except (StoreError, InvalidBackup, OSError) as error:
+                self._problem = f"failed to save a backup in {self._directory}: {error}"
+                log.warning("%s", self._problem)
+                await self._clock.sleep(min(every_s, RETRY_S))
+
+    def _back_up(self) -> None:
+        """Run in a thread, so that verifying a large backup does not block health probes."""
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        now_s = self._clock.wall()
+        file = self._directory / self._series.name(now_s)
+        backup = asyncio.run(take(copies.best(self._config["folder"]), str(file)))
+        log.info("saved %s at revision %d", file, backup.saved.revision)
+        if not backup.has_quorum:
+            log.warning("the store has no quorum: %s may lack the last writes", file)
+        for time_s in [each for each in self._times() if each <= now_s][: -self._config["keep"]]:
+            name = self._series.name(time_s)
+            for expired in (name + KEYS, name):
+                (self._directory / expired).unlink(missing_ok=True)

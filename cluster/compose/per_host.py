@@ -1,0 +1,37 @@
+"""The actors that run once on each host of the store: the standby and scheduled backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from actors.component import ActorSpec, ComponentSpec
+from cluster.compose.cluster_spec import ClusterSpec
+from cluster.compose.layout import Layout
+
+STANDBY, BACKUP = "standby", "backup"
+KINDS = (STANDBY, BACKUP)
+
+
+def actors(cluster: ClusterSpec, layout: Layout) -> Iterator[ActorSpec]:
+    """Yield the actors. There are no standbys if all members run on the supervisor's host."""
+    hosts = {member.machine.pin: member.machine.address for member in layout.members}
+    is_spread = bool(cluster.home) and set(hosts) != {cluster.home}
+    config = {"cluster": cluster.name, "folder": cluster.folder}
+
+    def actor(kind: str, pin: str, class_path: str, settings: Mapping[str, Any]) -> ActorSpec:
+        name = f"{kind}-{hosts[pin]}" if is_spread else kind
+        component = ComponentSpec(f"cluster.compose.{class_path}", settings)
+        return ActorSpec(name, kind, (component,), pin, (), cluster.path("logs", f"{name}.log"))
+
+    for pin, address in hosts.items():
+        if is_spread:
+            yield actor(STANDBY, pin, "standby:Standby", config)
+        if cluster.backup_every_s:
+            schedule = {
+                "every_s": cluster.backup_every_s,
+                "keep": cluster.backup_keep,
+                "directory": cluster.backup_dir or cluster.path("backups"),
+                "host": address if is_spread else "",
+            }
+            yield actor(BACKUP, pin, "backups:ScheduledBackups", config | schedule)

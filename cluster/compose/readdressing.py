@@ -1,0 +1,227 @@
+"""Adapts the objects of a backup to the cluster that is restored from it. Pure.
+
+The new cluster may have other address ranges, hosts and certificates. No object may keep an
+address of the original, which may still be running.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import uuid
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import islice
+
+from cluster.compose import term_record
+from cluster.compose.cluster_spec import ClusterSpec
+from cluster.compose.layout import Layout
+from cluster.kubelet import node_object
+from cluster.kubelet.simulated.nodes import FLEET
+from cluster.machinery import ip_families, keys, resources
+from cluster.machinery.builtin.service import IP_CLAIMS
+from cluster.storage import claims, encoding, service_networks
+from cluster.storage.encoding import Object
+from cluster.storage.service_networks import Network
+
+SERVICES, NODES, PODS, ENDPOINTS, CONFIG_MAPS, SLICES, CIDRS = (
+    keys.prefix(resources.find(name))
+    for name in (
+        "services", "nodes", "pods", "endpoints", "configmaps", "endpointslices.discovery.k8s.io",
+        "servicecidrs.networking.k8s.io",
+    )
+)  # fmt: skip
+_DROPPED = (keys.ENDPOINT_LEASES, term_record.PREFIX)
+_RECREATED = (
+    f"{SERVICES}default/kubernetes", f"{SERVICES}kube-system/kube-dns",
+    f"{ENDPOINTS}default/kubernetes", f"{SLICES}default/kubernetes",
+    CIDRS + service_networks.DEFAULT,
+)  # fmt: skip
+"""API servers create these at their start, with their own addresses."""
+_MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
+_SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
+_ROOT_CA = "/kube-root-ca.crt"
+_PREFIXES = (SERVICES, NODES, PODS, ENDPOINTS, SLICES, CIDRS, IP_CLAIMS, *_DROPPED)
+Changes = dict[str, Object | None]
+"""New objects by key. None deletes the key."""
+
+
+class RangeTooSmall(Exception):
+    """The new cluster has fewer Service addresses than the backup needs."""
+
+
+@dataclass(frozen=True)
+class Readdressing:
+    """A `raftstore.backup.restoring.Edit`. `ca`: the certificate of the new cluster's CA."""
+
+    cluster: ClusterSpec
+    layout: Layout
+    ca: bytes
+
+    def reads(self, key: bytes) -> bool:
+        text = key.decode(errors="replace")
+        is_root_ca = text.startswith(CONFIG_MAPS) and text.endswith(_ROOT_CA)
+        return is_root_ca or text.startswith(_PREFIXES)
+
+    def changes(self, values: Mapping[bytes, bytes]) -> dict[bytes, bytes | None]:
+        """Raises RangeTooSmall. Values that are encrypted or not JSON stay as they are."""
+        stored = {key.decode(errors="replace"): value for key, value in sorted(values.items())}
+        objects = {k: encoding.decode(v) for k, v in stored.items() if v.startswith(b'{"kind"')}
+        changes = _services(objects, self.cluster.service_cidr)
+        changes |= self._nodes(objects)
+        changes |= {key: _without_addresses(pod) for key, pod in _below(objects, PODS)}
+        changes |= dict.fromkeys(_managed_endpoints(objects))
+        for key, config_map in _below(objects, CONFIG_MAPS):
+            changes[key] = config_map | {"data": {"ca.crt": self.ca.decode()}}
+        changes |= dict.fromkeys(key for key in _RECREATED if key in objects)
+        changes |= dict.fromkeys(key for key in stored if key.startswith(_DROPPED))
+        return {
+            key.encode(): None if new is None else encoding.encode(new)
+            for key, new in changes.items()
+            if new is None or new != objects.get(key)
+        }
+
+    def _nodes(self, objects: Mapping[str, Object]) -> Changes:
+        """Keep simulated nodes, reset those of the new cluster, and delete all others."""
+        own = {node.name: index for index, node in enumerate(self.layout.nodes)}
+        changes: Changes = {}
+        for key, node in _below(objects, NODES):
+            if (index := own.get(node["metadata"]["name"])) is not None:
+                changes[key] = self._unregistered(node, index)
+            elif FLEET not in (node["metadata"].get("labels") or {}):
+                changes[key] = None
+        return changes
+
+    def _unregistered(self, old: Object, index: int) -> Object:
+        """Return the Node as its kubelet would create it, with the old labels and taints."""
+        placed, cluster = self.layout.nodes[index], self.cluster
+        external_ip = placed.address if cluster.has_external_cloud else ""
+        new = node_object.node(placed.name, {}, cluster.pod_range(index), external_ip=external_ip)
+        spec, metadata = dict(old.get("spec") or {}), dict(old["metadata"])
+        spec.pop("providerID", None)
+        taints = [t for t in spec.get("taints") or () if t["key"] != node_object.UNINITIALIZED]
+        spec |= new["spec"] | {"taints": [*taints, *new["spec"].get("taints", ())]}
+        annotations = dict(metadata.get("annotations") or {})
+        annotations.pop(node_object.PROVIDED_IP, None)
+        metadata["annotations"] = annotations | new["metadata"].get("annotations", {})
+        status = {k: v for k, v in (old.get("status") or {}).items() if k != "addresses"}
+        return old | {"metadata": metadata, "spec": spec, "status": status}
+
+
+def _below(objects: Mapping[str, Object], prefix: str) -> Iterator[tuple[str, Object]]:
+    return ((key, obj) for key, obj in objects.items() if key.startswith(prefix))
+
+
+def _without_addresses(pod: Object) -> Object:
+    """Return the pod without addresses and not ready, until its kubelet reports on it."""
+    status = pod.get("status") or {}
+    if status.get("phase") in ("Succeeded", "Failed") or not status.get("hostIP"):
+        return pod
+    kept = {k: v for k, v in status.items() if k not in ("podIP", "podIPs", "hostIP", "hostIPs")}
+    kept["conditions"] = [
+        each | {"status": "False"} if each["type"] in ("Ready", "ContainersReady") else each
+        for each in status.get("conditions") or ()
+    ]
+    return pod | {"status": kept}
+
+
+def _managed_endpoints(objects: Mapping[str, Object]) -> Iterator[str]:
+    """Yield the keys of the endpoints that controllers compute from pods."""
+    selecting = {
+        key.removeprefix(SERVICES)
+        for key, service in _below(objects, SERVICES)
+        if service["spec"].get("selector")
+    }
+    yield from (ENDPOINTS + name for name in selecting if ENDPOINTS + name in objects)
+    for key, found in _below(objects, SLICES):
+        labels = found["metadata"].get("labels") or {}
+        service = f"{found['metadata']['namespace']}/{labels.get('kubernetes.io/service-name')}"
+        if service in selecting and labels.get(_MANAGED_BY) == _SLICE_CONTROLLER:
+            yield key
+
+
+def _services(objects: Mapping[str, Object], service_cidr: str) -> Changes:
+    """Move Services and their IPAddress objects from the old default range to the new one."""
+    default = objects.get(CIDRS + service_networks.DEFAULT)
+    old = _networks(default["spec"]["cidrs"]) if default else []
+    services = {k: v for k, v in _below(objects, SERVICES) if k not in _RECREATED}
+    held = [address for service in services.values() for address in _cluster_ips(service)]
+    mover = _Mover(old, _networks(ip_families.each(service_cidr)), held)
+    changes: Changes = {}
+    for key, service in _below(objects, SERVICES):
+        if key not in services or mover.is_needed:
+            claimed = (IP_CLAIMS + address for address in _cluster_ips(service))
+            changes |= dict.fromkeys(claim for claim in claimed if claim in objects)
+    for key, service in services.items() if mover.is_needed else ():
+        moved = changes[key] = _moved_service(service, mover)
+        for address in _cluster_ips(moved):
+            metadata, claim = service["metadata"], IP_CLAIMS + address
+            uid = str(uuid.uuid5(uuid.NAMESPACE_OID, metadata["uid"] + address))
+            made = encoding.decode(claims.content(claim, key, uid, 0))
+            made["metadata"]["creationTimestamp"] = metadata["creationTimestamp"]
+            changes[claim] = made
+    return changes
+
+
+def _networks(texts: Iterable[str]) -> list[Network]:
+    return [ipaddress.ip_network(text) for text in texts]
+
+
+def _cluster_ips(service: Object) -> list[str]:
+    return [each for each in service["spec"].get("clusterIPs") or () if each != "None"]
+
+
+def _moved_service(service: Object, mover: _Mover) -> Object:
+    spec = dict(service["spec"])
+    if held := _cluster_ips(service):
+        moved = [mover.move(each) for each in held if mover.has_family(each)]
+        moved = moved or [mover.allocate(mover.new[0])]
+        spec |= {"clusterIP": moved[0], "clusterIPs": moved}
+        spec["ipFamilies"] = [ip_families.of(each) for each in moved]
+        if len(moved) < len(held) and spec.get("ipFamilyPolicy") == "RequireDualStack":
+            spec["ipFamilyPolicy"] = "PreferDualStack"
+    if address := spec.get("loadBalancerIP"):
+        spec["loadBalancerIP"] = mover.shifted(address) or address
+    if addresses := spec.get("externalIPs"):
+        spec["externalIPs"] = [mover.shifted(each) or each for each in addresses]
+    return service | {"spec": spec, "status": (service.get("status") or {}) | {"loadBalancer": {}}}
+
+
+class _Mover:
+    """Maps addresses to the same offset in the new range, or to a free address if that fails."""
+
+    def __init__(self, old: list[Network], new: list[Network], held: Iterable[str]) -> None:
+        self._old, self.new = old, new
+        self.is_needed = bool(old) and old != new
+        self._taken = {self.shifted(address) or address for address in held}
+        self._free = {network: self._candidates(network) for network in new}
+
+    def has_family(self, address: str) -> bool:
+        return any(each.version == ipaddress.ip_address(address).version for each in self.new)
+
+    def shifted(self, text: str) -> str | None:
+        """Return the address at the same offset, or None if it is not in both ranges."""
+        address = ipaddress.ip_address(text)
+        for old in (each for each in self._old if address in each):
+            offset = int(address) - int(old.network_address)
+            for new in self.new:
+                if new.version == old.version and offset < new.num_addresses - 1:
+                    return str(new[offset])
+        return None
+
+    def move(self, text: str) -> str:
+        """Addresses from additional ServiceCIDRs stay as they are."""
+        address = ipaddress.ip_address(text)
+        if not any(address in each for each in self._old):
+            return text
+        new = next(each for each in self.new if each.version == address.version)
+        return self.shifted(text) or self.allocate(new)
+
+    def allocate(self, network: Network) -> str:
+        found = next((each for each in self._free[network] if each not in self._taken), None)
+        if found is None:
+            raise RangeTooSmall(f"{network} is too small for the Services in the backup")
+        return found
+
+    @staticmethod
+    def _candidates(network: Network) -> Iterator[str]:
+        return map(str, islice(network.hosts(), claims.reserved(network.num_addresses), None))

@@ -1,0 +1,95 @@
+"""A restored cluster keeps no address of its original."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from actors.placement import Machine
+from cluster import compose
+from cluster.compose import readdressing
+from cluster.compose.readdressing import CIDRS, NODES, PODS, SERVICES, RangeTooSmall
+from cluster.machinery.builtin.service import IP_CLAIMS
+from cluster.storage import encoding
+
+HOST = Machine("10.1.0.1", "", "1", {})
+
+
+def obj(name: str, labels: Any = None, **fields: Any) -> dict[str, Any]:
+    metadata = {"name": name, "namespace": "default", "uid": name, "creationTimestamp": "then"}
+    metadata |= {"labels": labels} if labels else {}
+    return {"kind": "Any", "apiVersion": "v1", "metadata": metadata, **fields}
+
+
+def service(name: str, *addresses: str) -> dict[str, Any]:
+    spec = {"clusterIP": addresses[0], "clusterIPs": list(addresses), "selector": {"a": "b"}}
+    claims = {IP_CLAIMS + each: obj(each) for each in addresses if each != "None"}
+    return {f"{SERVICES}default/{name}": obj(name, spec=spec), **claims}
+
+
+def restored(objects: dict[str, Any], services: str = "10.19.0.0/16") -> dict[str, Any]:
+    cluster = compose.ClusterSpec(
+        "new", "/new", 18, nodes=1, pod_networks=True, service_cluster_ip_range=services
+    )
+    edit = readdressing.Readdressing(cluster, compose.layout(cluster, [HOST]), b"new CA")
+    default = obj("kubernetes", spec={"cidrs": ["10.17.0.0/16", "fd00::/112"]})
+    objects = {f"{CIDRS}kubernetes": default, **objects}
+    values = {key.encode(): encoding.encode(each) for key, each in objects.items()}
+    values |= edit.changes({key: value for key, value in values.items() if edit.reads(key)})
+    return {key.decode(): encoding.decode(value) for key, value in values.items() if value}
+
+
+def addresses(objects: dict[str, Any]) -> dict[str, list[str]]:
+    found = {
+        each["metadata"]["name"]: each["spec"]["clusterIPs"]
+        for key, each in objects.items()
+        if key.startswith(SERVICES)
+    }
+    claimed = {key.removeprefix(IP_CLAIMS) for key in objects if key.startswith(IP_CLAIMS)}
+    assert claimed == {each for held in found.values() for each in held} - {"None"}
+    return found
+
+
+def test_services_keep_their_offset_or_get_a_free_address() -> None:
+    old = service("kubernetes", "10.17.0.1") | service("near", "10.17.0.16", "fd00::5")
+    old |= service("far", "10.17.200.1") | service("v6", "fd00::9") | service("headless", "None")
+    old |= service("extra", "192.0.2.1")
+    assert addresses(restored(old, "10.96.0.0/24")) == {
+        "near": ["10.96.0.16"], "far": ["10.96.0.17"], "v6": ["10.96.0.18"], "headless": ["None"],
+        "extra": ["192.0.2.1"],
+    }  # fmt: skip
+
+
+def test_services_are_untouched_if_the_range_is_the_same() -> None:
+    old = service("web", "10.17.3.4")
+    assert restored(old, "10.17.0.0/16,fd00::/112") == old
+
+
+def test_a_range_that_is_too_small_is_refused() -> None:
+    old: dict[str, Any] = {}
+    for number in range(20):
+        old |= service(f"s{number}", f"10.17.9.{number}")
+    with pytest.raises(RangeTooSmall, match=r"10\.96\.0\.0/27"):
+        restored(old, "10.96.0.0/27")
+
+
+def test_nodes_pods_and_endpoints_lose_the_addresses_of_the_original() -> None:
+    spec = {"podCIDR": "10.16.1.0/24", "providerID": "ray://old", "taints": [{"key": "mine"}]}
+    ready = [{"type": "Ready", "status": "True"}]
+    running = {"phase": "Running", "hostIP": "10.16.1.1", "podIP": "10.16.1.2", "conditions": ready}
+    found = restored({
+        f"{NODES}node-0": obj("node-0", {"a": "b"}, spec=spec, status={"addresses": ["10.16.1.1"]}),
+        f"{NODES}node-1": obj("node-1", spec=spec),
+        f"{NODES}sim-0": obj("sim-0", {"raykube.dev/fleet": "fleet-0"}),
+        f"{PODS}default/web": obj("web", status=running),
+        f"{readdressing.ENDPOINTS}default/web": obj("web", subsets=["10.16.1.2"]),
+        f"{readdressing.ENDPOINTS}default/manual": obj("manual"),
+        f"{readdressing.CONFIG_MAPS}default/kube-root-ca.crt": obj("ca", data={"ca.crt": "old"}),
+        **service("web", "10.17.3.4"),
+    })  # fmt: skip
+    assert not [old for old in ("10.16.", "10.17.", "old", "True") if old in str(found)]
+    node = found[f"{NODES}node-0"]
+    assert (node["spec"]["podCIDR"], node["spec"]["taints"]) == ("10.18.1.0/24", [{"key": "mine"}])
+    assert node["metadata"]["labels"] == {"a": "b"}
+    assert {f"{NODES}sim-0", f"{readdressing.ENDPOINTS}default/manual"} <= set(found)
