@@ -1,5 +1,4 @@
-"""Replication: the rules of Raft, PySyncObj made to keep them, the log on disk and the links.
+"""Replication: PySyncObj with our overrides, the write-ahead log, snapshots and peer links.
 
-Belongs here: consensus rules (pure), `Raft`, write-ahead log, snapshots, transport.
-Does not belong here: what the replicated commands mean (`mvcc`) or who asks for them (`member`).
+Start at `engine`. The meaning of the commands is in `mvcc`, and their clients are in `member`.
 """

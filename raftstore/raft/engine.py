@@ -1,92 +1,129 @@
-"""PySyncObj's state under plain names. No other module uses the library's private ones.
+"""Connects PySyncObj to our log, links and state machine. It makes no Raft decisions.
 
-PySyncObj keeps a member's term, vote, role, leader and positions in the log, and
-stores term and vote through `journal.WalJournal`. We use PySyncObj's fields only. All of its
-decisions are replaced, since those of release 0.3.17 break rules of Raft: it truncates without a
-conflict, commits what it did not match, counts answers of older terms, executes an entry again when
-a callback raises, and unpickles what peers send. `core.Raft` overrides `_onTick`, the one method
-that `doTick` calls, and `library.NoTransport` brings no messages. The library's exact file is
-checked at import.
+The library runs the election timer, requests and grants votes, becomes leader, sends and accepts
+entries, advances the commit index, checks its quorum and transfers leadership. This module
+translates its messages to and from our wire format, and is the only one that uses its private
+names. The methods under "Hooks" behave as the library does until a subclass extends them:
+
+    Engine -> overrides.Guarded -> prevote.PreVote -> replication.FlowControl -> core.Raft
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable
+import math
+import sys
+from collections.abc import Callable, Collection, Iterable
+from typing import Any
 
-from pysyncobj import SyncObj, SyncObjConf
+from pysyncobj import SyncObjConf
 from pysyncobj.node import Node
+from pysyncobj.transport import Transport
 
-from raftstore.raft.interface import Callback
-from raftstore.raft.library import STATE, NoTransport, constructing
+from actors.seams import Clock, Randomness
+from raftstore.raft import library
+from raftstore.raft.configurations import CONFIGURATION
+from raftstore.raft.consensus import Entry, Position
+from raftstore.raft.interface import Message, RaftDriver, Timing
+from raftstore.raft.journal import WalJournal
+from raftstore.raft.library import STATE
+from raftstore.raft.membership import Configuration
 from raftstore.raft.wal import Wal
 
+REGULAR = b"\x00"
+"""The first byte of an entry that holds a command for the state machine."""
+MAX_APPLIED_PER_TICK = 256
+MAX_MESSAGE_ENTRIES = 4096
+MAX_MESSAGE_BYTES = 1 << 20
+_TICK_S = 1e-6
+"""The library acts only when the time is strictly after a deadline."""
 
-class Engine(SyncObj):  # type: ignore[misc]
-    """The fields of Raft (figure 2 of the paper), each with what always holds."""
 
-    _SyncObj__raftLeader: str | None
+class _Node(int, Node):  # type: ignore[misc]
+    """Hashes as a small number, so that the order of the library's sets is the same in each run."""
 
-    def __init__(self, name: str, others: Iterable[str], wal: Wal) -> None:
-        self.pending_proposals: dict[int, list[tuple[int, Callback]]] = defaultdict(list)
-        """By index: own proposals, each with its term, whose outcome is still to be told."""
-        with constructing(wal):
-            super().__init__(
-                Node(name),
-                [Node(other) for other in others],
-                SyncObjConf(autoTick=False, appendEntriesUseBatch=True),
-                transport=NoTransport(),
-                nodeClass=Node,
-            )
+
+class _Transport(Transport):  # type: ignore[misc]
+    def __init__(self, send: Callable[[Any, Message], None]) -> None:
+        super().__init__(None, None, [])
+        self.send = send
+
+
+class Engine(library.SyncObj):  # type: ignore[misc]
+    """One member. Call `receive` for each message, and `doTick` after them and at `due_s()`."""
+
+    _SyncObj__raftLeader: _Node | None
+    _SyncObj__newAppendEntriesTime: float
+
+    def __init__(
+        self,
+        name: str,
+        configuration: Configuration,
+        wal: Wal,
+        applied: Position,
+        timing: Timing,
+        clock: Clock,
+        randomness: Randomness,
+        driver: RaftDriver,
+    ) -> None:
+        """`configuration` is the one as of `applied`. The log may contain newer ones."""
+        self._name, self._wal, self._driver = name, wal, driver
+        self._timing, self._clock, self._randomness = timing, clock, randomness
+        self._journal = WalJournal(wal, applied.index, configuration, self.configuration_changed)
+        self._nodes: dict[str, _Node] = {}
+        self._role: tuple[bool, _Node | None] = (False, None)
+        self._previous_index = 0
+        self._by_transfer = False
+        self._commit_before_tick = 0
+        self._enter()
+        # The library pickles an entry that exceeds its batch size, so `_batch` sets the limit.
+        conf = SyncObjConf(autoTick=False, appendEntriesBatchSizeBytes=sys.maxsize)
+        conf.journalFile = self._journal
+        super().__init__(self._node(name), [], conf, transport=_Transport(self._from_library))
+        conf.raftMinTimeout, conf.raftMaxTimeout = timing.election_timeout_s
+        conf.leaderFallbackTimeout = timing.election_timeout_s[1]
+        conf.appendEntriesPeriod = timing.heartbeat_s
         if wal.term < self.term:
-            self.enter_term(self.term, None)
+            self._SyncObj__setCurrentTerm(self.term, None)
+        self.commit_index = self.applied_index = max(applied.index, min(1, wal.first_index))
+
+    def __dir__(self) -> Iterable[str]:
+        """List nothing, or the constructor evaluates each property to find replicated methods."""
+        return ()
+
+    def _node(self, name: str) -> _Node:
+        node = self._nodes.get(name)
+        if node is None:
+            node = self._nodes[name] = _Node(len(self._nodes) + 1)
+            node._id = name
+        return node
+
+    def _enter(self) -> None:
+        """Give the library this member's time and randomness for the call that follows."""
+        current = library.current
+        current.now_s, current.randomness = self._clock.now(), self._randomness
+
+    # ---- The library's state
 
     @property
     def term(self) -> int:
-        """The newest that this member knows. It never falls, restarts included."""
-        return int(self._SyncObj__raftCurrentTerm)
-
-    @property
-    def voted_for(self) -> str | None:
-        """Who has this member's vote in `term`: one member at most, restarts included."""
-        voted_for: str | None = self._SyncObj__votedForNodeId
-        return voted_for
-
-    def enter_term(self, term: int, voted_for: str | None) -> None:
-        """Both are in the log, and on disk before a message leaves that depends on them."""
-        self._SyncObj__setCurrentTerm(term, voted_for)
+        term: int = self._SyncObj__raftCurrentTerm
+        return term
 
     @property
     def is_leader(self) -> bool:
-        """At most one member leads in a term."""
-        return bool(self._SyncObj__raftState == STATE.LEADER)
-
-    @property
-    def is_candidate(self) -> bool:
-        return bool(self._SyncObj__raftState == STATE.CANDIDATE)
+        leads: bool = self._SyncObj__raftState == STATE.LEADER
+        return leads
 
     @property
     def leader(self) -> str | None:
         """The leader of `term`, if this member knows it."""
-        leader: str | None = self._SyncObj__raftLeader
-        return leader
-
-    def become_leader(self, name: str) -> None:
-        self._SyncObj__raftLeader = name
-        self._SyncObj__setState(STATE.LEADER)
-
-    def become_candidate(self) -> None:
-        self._SyncObj__setState(STATE.CANDIDATE)
-
-    def become_follower(self, leader: str | None) -> None:
-        self._SyncObj__raftLeader = leader
-        self._SyncObj__setState(STATE.FOLLOWER)
+        node = self._SyncObj__raftLeader
+        return None if node is None else str(node.id)
 
     @property
     def commit_index(self) -> int:
-        """Entries up to here are on a majority and never change. It rises only, and is not stored:
-        after a restart it is that of the snapshot until a leader tells more."""
-        return int(self._SyncObj__raftCommitIndex)
+        index: int = self._SyncObj__raftCommitIndex
+        return index
 
     @commit_index.setter
     def commit_index(self, index: int) -> None:
@@ -94,9 +131,309 @@ class Engine(SyncObj):  # type: ignore[misc]
 
     @property
     def applied_index(self) -> int:
-        """Entries up to here are in the state machine, once each; never beyond `commit_index`."""
-        return int(self._SyncObj__raftLastApplied)
+        index: int = self._SyncObj__raftLastApplied
+        return index
 
     @applied_index.setter
     def applied_index(self, index: int) -> None:
         self._SyncObj__raftLastApplied = index
+
+    @property
+    def noop_index(self) -> int:
+        """The index of the entry with which this leader began its term."""
+        index: int = self._SyncObj__noopIDx
+        return index
+
+    @property
+    def is_taking_over(self) -> bool:
+        """Whether the leader has asked this member to start an election at once."""
+        return bool(self._SyncObj__transferInProgress)
+
+    @property
+    def is_heartbeat_due(self) -> bool:
+        return bool(library.current.now_s > self._SyncObj__newAppendEntriesTime)
+
+    def due_s(self) -> float:
+        """Return the latest time at which `doTick` must be called."""
+        if self.is_leader:
+            return float(self._SyncObj__newAppendEntriesTime) + _TICK_S
+        return float(self._SyncObj__raftElectionDeadline) + _TICK_S
+
+    def match_index(self, peer: str) -> int:
+        index: int = self._SyncObj__raftMatchIndex[self._nodes[peer]]
+        return index
+
+    def next_index(self, peer: str) -> int:
+        index: int = self._SyncObj__raftNextIndex[self._nodes[peer]]
+        return index
+
+    def set_next_index(self, peer: str, index: int) -> None:
+        self._SyncObj__raftNextIndex[self._nodes[peer]] = index
+
+    def last_reply_s(self, peer: str) -> float:
+        return float(self._SyncObj__lastResponseTime[self._nodes[peer]])
+
+    def set_peers(self, voters: Collection[str], observers: Collection[str]) -> None:
+        """Set the members that count in quorums, and those that only receive the log.
+
+        The library always counts its own member. If that member is not a voter, a voter that
+        never responds is added: 1 + k > (n + 2) / 2 holds exactly when k > n / 2.
+        """
+        self._enter()
+        others = [name for name in voters if name != self._name]
+        if self._name not in voters:
+            others.append("")
+        self._SyncObj__otherNodes = set(map(self._node, others))
+        self._SyncObj__readonlyNodes = set(map(self._node, observers))
+        nodes = [self._nodes[name] for name in (*others, *observers)]
+        for known, initial in (
+            (self._SyncObj__raftNextIndex, self._wal.last_index + 1),
+            (self._SyncObj__raftMatchIndex, 0),
+            (self._SyncObj__lastResponseTime, library.current.now_s),
+        ):
+            kept = {node: known.get(node, initial) for node in nodes}
+            known.clear()
+            known.update(kept)
+        if "" in others:
+            self._SyncObj__lastResponseTime[self._nodes[""]] = -math.inf
+
+    def expect_election(self, delay_s: float | None = None) -> None:
+        """Restart the election timer, by default with one of the library's random timeouts."""
+        self._enter()
+        if delay_s is None:
+            delay_s = self._SyncObj__generateRaftTimeout()
+        self._SyncObj__raftElectionDeadline = library.current.now_s + delay_s - _TICK_S
+
+    def step_down(self, term: int) -> None:
+        """Become a follower in `term` that knows no leader."""
+        if term > self.term:
+            self._SyncObj__setCurrentTerm(term, None)
+        self._SyncObj__raftLeader = None
+        self._SyncObj__setState(STATE.FOLLOWER)
+        self._report_role()
+
+    def forget_callbacks(self) -> None:
+        self._SyncObj__commandsWaitingCommit.clear()
+
+    # ---- Calls into the library
+
+    def doTick(self, timeToWait: float = 0.0) -> None:
+        self._enter()
+        self._commit_before_tick = self._SyncObj__raftCommitIndex
+        self._onTick(timeToWait)
+
+    def append(self, entry: bytes, callback: Callable[[Any, int], None]) -> None:
+        """Append an entry at the leader. The callback receives the result and a FAIL_REASON."""
+        self._enter()
+        self._applyCommand(entry, callback)
+        self._checkCommandsToApply()
+
+    def request_takeover(self, peer: str) -> bool:
+        """Ask a voter to start an election. Return False if its log is not complete yet."""
+        reasons: list[int] = []
+        self.transferLeadership(self._node(peer), lambda _, reason: reasons.append(reason))
+        return not reasons[0]
+
+    def send_entries_to(self, peers: Iterable[str], *, is_heartbeat: bool) -> None:
+        """Let the library send to these peers only, each until `send` returns False."""
+        heartbeat_s = self._SyncObj__newAppendEntriesTime
+        self._SyncObj__connectedNodes = set(map(self._node, peers))
+        super()._SyncObj__sendAppendEntries()
+        if not is_heartbeat:
+            self._SyncObj__newAppendEntriesTime = heartbeat_s
+
+    def _deliver(self, peer: str, message: Message) -> None:
+        self._enter()
+        self._SyncObj__onMessageReceived(self._node(peer), message)
+        self._report_role()
+
+    def _report_role(self) -> None:
+        role = self._SyncObj__raftState == STATE.LEADER, self._SyncObj__raftLeader
+        if role != self._role:
+            was_leader, self._role = self._role[0], role
+            self.role_changed(was_leader)
+
+    # ---- Messages from peers
+
+    def receive(self, peer: str, message: Message) -> None:
+        handler = getattr(self, f"_on_{message['type']}", self._driver.other_message)
+        handler(peer, message)
+
+    def _on_vote(self, peer: str, message: Message) -> None:
+        request = {
+            "type": "request_vote",
+            "term": message["term"],
+            "last_log_term": message["last_term"],
+            "last_log_index": message["last_index"],
+        }
+        self._deliver(peer, request)
+
+    def _on_vote_reply(self, peer: str, message: Message) -> None:
+        if message["granted"]:
+            self._deliver(peer, {"type": "response_vote", "term": message["term"]})
+
+    def _on_timeout_now(self, peer: str, message: Message) -> None:
+        self._deliver(peer, {"type": "timeout_now", "term": message["term"]})
+        if self.is_taking_over:
+            self.doTick()
+
+    def _on_append(self, peer: str, message: Message) -> None:
+        self._previous_index = message["previous_index"]
+        request = {
+            "type": "append_entries",
+            "term": message["term"],
+            "prevLogIdx": message["previous_index"],
+            "prevLogTerm": message["previous_term"],
+            "entries": message["entries"],
+            "commit_index": message["commit"],
+        }
+        self._deliver(peer, request)
+
+    def _on_append_reply(self, peer: str, message: Message) -> None:
+        accepted = message["accepted"]
+        self._respond(peer, message["match"] + 1, success=accepted, reset=not accepted)
+
+    def heard_from(self, peer: str) -> None:
+        """Count a response of another kind towards the leader's quorum check."""
+        self._respond(peer, 0, success=False, reset=False)
+
+    def _respond(self, peer: str, index: int, *, success: bool, reset: bool) -> None:
+        reply = {"next_node_idx": index, "success": success, "reset": reset}
+        self._deliver(peer, {"type": "next_node_idx", **reply})
+
+    def follow_leader(self, peer: str, term: int) -> bool:
+        """Treat a leader's other message as a heartbeat. Return False if its term is outdated."""
+        self._deliver(peer, {"type": "append_entries", "term": term, "commit_index": 0})
+        return term == self.term
+
+    # ---- Messages to peers
+
+    def _from_library(self, node: _Node, message: Message) -> None:
+        kind, peer, term = message["type"], node.id, self._SyncObj__raftCurrentTerm
+        if kind == "append_entries":
+            if not self._send_entries(peer, message):
+                self._SyncObj__connectedNodes.discard(node)
+        elif kind == "next_node_idx":
+            accepted, match = message["success"], message["next_node_idx"] - 1
+            if not accepted:
+                match = self.retry_after(self._previous_index, match)
+            reply = {"accepted": accepted, "previous": self._previous_index, "match": match}
+            self.send(peer, {"type": "append_reply", "term": term, **reply})
+        elif kind == "request_vote":
+            last = {"last_term": message["last_log_term"], "last_index": message["last_log_index"]}
+            self.send(
+                peer, {"type": "vote", "term": term, "by_transfer": self._by_transfer, **last}
+            )
+        elif kind == "response_vote":
+            self.send(peer, {"type": "vote_reply", "term": term, "granted": True})
+        else:
+            self.send(peer, message)
+
+    def _send_entries(self, peer: str, message: Message) -> bool:
+        if "serialized" in message:
+            self._driver.send_snapshot(peer)
+            return False
+        request = {
+            "type": "append",
+            "term": message["term"],
+            "previous_index": message["prevLogIdx"],
+            "previous_term": message["prevLogTerm"],
+            "entries": message["entries"],
+            "commit": message["commit_index"],
+        }
+        return self.send_append(peer, request)
+
+    # ---- Private methods that the library calls
+
+    def _SyncObj__connectedToAnyone(self) -> bool:
+        self._by_transfer = self.is_taking_over
+        return self.may_campaign()
+
+    def _SyncObj__sendAppendEntries(self) -> None:
+        self._report_role()
+        self.replicate()
+
+    def _SyncObj__applyLogEntries(self) -> bool:
+        if self._role[0] or self.is_leader:
+            self.commit_index = self.limit_commit(self._commit_before_tick, self.commit_index)
+        self._report_role()
+        self.before_apply()
+        super()._SyncObj__applyLogEntries()
+        return True  # The library then calls `replicate` if this member is the leader.
+
+    def _SyncObj__doApplyCommand(self, command: bytes) -> Any:
+        if command[:1] == REGULAR:
+            return self.execute(self._SyncObj__raftLastApplied + 1, command[1:])
+        if command[:1] == CONFIGURATION:
+            self._driver.configuration_applied(Configuration.unpack(command[1:]))
+        return None
+
+    def _SyncObj__getEntries(
+        self, start: int, count: int | None = None, size_bytes: int | None = None
+    ) -> list[Entry]:
+        """Read a bounded part of the log. The library's version copies the whole tail."""
+        entries = self._wal.entries
+        offset = start - entries[0][1]
+        if offset < 0:
+            return []
+        if size_bytes is not None:
+            return _batch(entries[offset : offset + MAX_MESSAGE_ENTRIES])
+        if count is None:
+            # A follower checks the previous entry, and truncates its log if another one follows.
+            count = 2 if self.may_truncate() else 1
+        return entries[offset : offset + min(count, MAX_APPLIED_PER_TICK)]
+
+    # ---- Hooks
+
+    def send(self, peer: str, message: Message) -> None:
+        """Send any message but entries."""
+        self._driver.post(peer, message)
+
+    def send_append(self, peer: str, message: Message) -> bool:
+        """Send entries. Return whether the library may send more to this peer now."""
+        return self._driver.post(peer, message)
+
+    def replicate(self) -> None:
+        """Call `send_entries_to` for the peers that need a message now."""
+        raise NotImplementedError
+
+    def may_campaign(self) -> bool:
+        """Decide whether to start an election, now that the election timer has expired."""
+        return True
+
+    def may_truncate(self) -> bool:
+        """Decide whether the append being handled removes the entries after its previous one."""
+        return True
+
+    def retry_after(self, previous: int, proposed: int) -> int:
+        """Choose the index after which the leader retries a rejected append."""
+        return proposed
+
+    def limit_commit(self, before: int, proposed: int) -> int:
+        """Choose the leader's commit index, given the one that the library has counted."""
+        return proposed
+
+    def before_apply(self) -> None:
+        """Run in each tick, after the commit index has advanced and before entries are applied."""
+
+    def execute(self, index: int, command: bytes) -> Any:
+        return self._driver.apply(index, command)
+
+    def call_back(self, callback: Callable[..., None], *arguments: Any) -> None:
+        """Report the outcome of a proposal."""
+        callback(*arguments)
+
+    def role_changed(self, was_leader: bool) -> None:
+        """Run when this member has become leader, has stepped down or knows another leader."""
+
+    def configuration_changed(self) -> None:
+        """Run when a configuration entry was appended or truncated."""
+
+
+def _batch(entries: list[Entry]) -> list[Entry]:
+    size_bytes = 0
+    for count, (command, _, _) in enumerate(entries, 1):
+        size_bytes += len(command)
+        if size_bytes >= MAX_MESSAGE_BYTES:
+            return entries[:count]
+    return entries

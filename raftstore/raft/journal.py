@@ -1,20 +1,42 @@
-"""Adapts the write-ahead log to the journal interface of SyncObj."""
+"""Adapts the write-ahead log to PySyncObj's journal interface."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
+from raftstore.raft.configurations import Configurations
+from raftstore.raft.membership import Configuration
 from raftstore.raft.wal import Wal
 
 
 class WalJournal:
-    """The log as SyncObj's constructor and state changes want it."""
+    """Stores the library's entries, term and vote, and tracks the configuration entries."""
 
-    def __init__(self, wal: Wal) -> None:
-        self._wal = wal
+    def __init__(
+        self, wal: Wal, index: int, base: Configuration, on_configuration: Callable[[], None]
+    ) -> None:
+        """`base` is the configuration as of `index`. The log may contain newer ones."""
+        self._wal, self._on_configuration = wal, on_configuration
+        self.configurations = Configurations(index, base, wal.entries)
+
+    def restart_at(self, index: int, term: int, base: Configuration) -> None:
+        """Continue after an installed snapshot. Later entries stay if the log agrees with it."""
+        if not self._wal.holds(index, term):
+            self._wal.reset(index, term)
+        self.configurations = Configurations(index, base, self._wal.entries)
+        self._on_configuration()
 
     def add(self, command: bytes, idx: int, term: int) -> None:
         self._wal.append((command, idx, term))
+        if self.configurations.appended(idx, command):
+            self._on_configuration()
+
+    def deleteEntriesFrom(self, offset: int) -> None:
+        index = self._wal.first_index + offset
+        self._wal.truncate_from(index)
+        if self.configurations.truncated(index):
+            self._on_configuration()
 
     def __getitem__(self, item: Any) -> Any:
         return self._wal.entries[item]
@@ -25,6 +47,9 @@ class WalJournal:
     def getRaftCommitIndex(self) -> int:
         return 1
 
+    def setRaftCommitIndex(self, index: int) -> None:
+        """Store nothing: after a restart the commit index is that of the snapshot."""
+
     def getCurrentTerm(self) -> int:
         return self._wal.term
 
@@ -34,5 +59,5 @@ class WalJournal:
     def setCurrentTerm(self, term: int, voted_for: str | None) -> None:
         self._wal.set_state(term, voted_for)
 
-    def _destroy(self) -> None:
-        """The log belongs to its owner."""
+    def onOneSecondTimer(self) -> None:
+        """Do nothing: the driver syncs the log in every turn."""

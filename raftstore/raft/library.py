@@ -1,58 +1,87 @@
-"""The unmodified PySyncObj: whether it is installed, and how it gets our log."""
+"""Loads PySyncObj's unmodified `syncobj.py` with our clock, randomness and storage.
+
+The file is executed as a private module, so a program that uses PySyncObj itself in the same
+process is not affected by the replaced names.
+"""
 
 from __future__ import annotations
 
 import _socket
 import hashlib
+import importlib.util
 import pathlib
 import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
+import threading
+from typing import Any
 
-import pysyncobj.syncobj as library
-from pysyncobj.transport import Transport
+import pysyncobj.syncobj
+from pysyncobj.serializer import SERIALIZER_STATE
 from pysyncobj.version import VERSION
 
-from raftstore.raft.journal import WalJournal
-from raftstore.raft.wal import Wal
+from actors.seams import Randomness
 
+PATH = str(pysyncobj.syncobj.__file__)
 _VERSION = "0.3.17"
 _SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 
 
-def verify_library(path: str = str(library.__file__), version: str = VERSION) -> None:
-    """Refuse to run on another PySyncObj than the one whose internals are overridden."""
+def verify_library(path: str = PATH, version: str = VERSION) -> None:
+    """Reject any PySyncObj but the audited one, because we rely on its private methods."""
     digest = hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()
     if version != _VERSION or digest != _SHA256:
         raise ImportError(f"pysyncobj {_VERSION} is needed, unmodified; found {version} ({digest})")
 
 
-verify_library()
-# The library replaces both by functions for Windows, which fail elsewhere.
-socket.inet_pton, socket.inet_ntop = _socket.inet_pton, _socket.inet_ntop
+class _CurrentMember(threading.local):
+    """The time and the random generator of the member that is calling the library."""
 
-STATE = library._RAFT_STATE
+    now_s: float
+    randomness: Randomness
 
+    def now(self) -> float:
+        return self.now_s
 
-class NoTransport(Transport):  # type: ignore[misc]
-    """SyncObj neither sends nor receives by itself any more."""
-
-    def __init__(self) -> None:
-        super().__init__(None, None, [])
+    def random(self) -> float:
+        return self.randomness.random()
 
 
 class _NoPoller:
     def poll(self, timeout: float) -> None:
-        """Nothing to wait for: the owner's loop calls."""
+        """Return at once: the event loop waits for I/O."""
 
 
-@contextmanager
-def constructing(wal: Wal) -> Iterator[None]:
-    """SyncObj's constructor makes its log and poller itself; hand it ours."""
-    saved = library.createJournal, library.createPoller
-    library.createJournal = lambda path: WalJournal(wal)
-    library.createPoller = lambda kind: _NoPoller()
-    try:
-        yield
-    finally:
-        library.createJournal, library.createPoller = saved
+class _NoSerializer:
+    """Turns off the library's pickled snapshots. `snapshotter` and `install` do that work."""
+
+    def checkSerializing(self) -> tuple[int, None]:
+        """Report a snapshot in progress, so that the library never starts another."""
+        return SERIALIZER_STATE.SERIALIZING, None
+
+    def getTransmissionData(self, node: object) -> None:
+        """Return no data: the engine asks its driver to send the snapshot."""
+
+    def cancelTransmisstion(self, node: object) -> None:
+        """Do nothing: the library has no transfer to cancel."""
+
+
+def _load() -> Any:
+    verify_library()
+    spec = importlib.util.spec_from_file_location("pysyncobj.syncobj_of_raftstore", PATH)
+    assert spec is not None
+    assert spec.loader is not None
+    module: Any = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    module.monotonicTime, module.random = current.now, current
+    module.createJournal = lambda journal: journal
+    module.createPoller = lambda kind: _NoPoller()
+    module.Serializer = lambda *settings: _NoSerializer()
+    del module.pickle  # A code path that would unpickle a peer's bytes fails instead.
+    return module
+
+
+current = _CurrentMember()
+_module = _load()
+SyncObj: Any = _module.SyncObj
+STATE = _module._RAFT_STATE
+# Importing PySyncObj replaces both functions with versions that only work on Windows.
+socket.inet_pton, socket.inet_ntop = _socket.inet_pton, _socket.inet_ntop

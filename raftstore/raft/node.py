@@ -350,7 +350,7 @@ class RaftNode:
     def _on_read(self, peer: str, message: Message) -> None:
         if self.raft.follow_leader(peer, message["term"]):
             reply = {"type": "read_reply", "term": message["term"], "round": message["round"]}
-            self.raft.send_after_sync(peer, reply)
+            self.raft.send(peer, reply)
 
     def _on_read_reply(self, peer: str, message: Message) -> None:
         if self.raft.is_leader and message["term"] == self.raft.term:
@@ -459,10 +459,9 @@ class RaftNode:
             "received": self._receiver.received_bytes,
             "installed": installed,
         }
-        self.raft.send_after_sync(peer, reply)
+        self.raft.send(peer, reply)
 
     def _on_snapshot_reply(self, peer: str, message: Message) -> None:
-        self.raft.observe_term(message["term"])
         sender = self._senders.get(peer)
         if not self.raft.is_leader or message["term"] != self.raft.term or sender is None:
             return
@@ -472,9 +471,7 @@ class RaftNode:
         sender.answered(message["received"])
         if message["installed"]:
             self._senders.pop(peer).close()
-            progress = self.raft.progress.get(peer)
-            if progress is not None:
-                progress.accepted(message["index"])
+            self.raft.snapshot_installed_by(peer, message["index"])
 
     def _close_senders(self) -> None:
         for sender in self._senders.values():

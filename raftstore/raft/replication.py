@@ -1,64 +1,134 @@
-"""Sends a leader's log to its followers: pipelined, within a window, or as a snapshot."""
+"""Adds flow control to the library's replication, as with etcd's probe and replicate states.
+
+On its own the library sends the whole missing log without limit, sends entries again after each
+acknowledgement, and finds the end of a divergent log one entry per round trip.
+"""
 
 from __future__ import annotations
 
-from raftstore.raft.consensus import Entry
-from raftstore.raft.interface import RaftDriver
-from raftstore.raft.progress import Progress
-from raftstore.raft.wal import Wal
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any
 
-MAX_MESSAGE_BYTES = 1 << 20
+from raftstore.raft import consensus
+from raftstore.raft.interface import Message
+from raftstore.raft.prevote import PreVote
+
 MAX_UNACKNOWLEDGED_ENTRIES = 4096
 
 
-class Replicator:
-    """Sends AppendEntries of one log. What a link does not take is sent later."""
+@dataclass
+class _Flow:
+    """While `probing`, one message at a time finds where the logs agree. Then we pipeline."""
 
-    def __init__(self, driver: RaftDriver, wal: Wal) -> None:
-        self._driver, self._wal = driver, wal
+    probing: bool = True
+    awaiting: bool = False
+    sent_commit: int = 0
 
-    def replicate(
-        self, peer: str, progress: Progress, term: int, commit_index: int, beat: bool
-    ) -> None:
-        """Send what `peer` lacks; if nothing, a heartbeat if `beat` or the commit index moved."""
-        if progress.next - 1 < self._wal.first_index:
-            self._driver.send_snapshot(peer)
+
+class FlowControl(PreVote):
+    """Decides when, and to which followers, the library's `__sendAppendEntries` sends."""
+
+    def __init__(self, *arguments: Any) -> None:
+        self._flows: dict[str, _Flow] = {}
+        self._linked: set[str] = set()
+        self._sent_index = 0
+        self._responds_to_clients = False
+        super().__init__(*arguments)
+
+    @property
+    def matches(self) -> Mapping[str, int]:
+        """The match index of each follower. Empty unless this member is the leader."""
+        return {peer: self.match_index(peer) for peer in self._flows}
+
+    def set_followers(self, peers: Collection[str]) -> None:
+        self._flows = {peer: self._flows.get(peer) or _Flow() for peer in peers}
+
+    def link_up(self, peer: str) -> None:
+        """Go back to the last acknowledged entry, because messages in flight may be lost."""
+        self._linked.add(peer)
+        if peer in self._flows:
+            self._flows[peer] = _Flow()
+            if match := self.match_index(peer):
+                self.set_next_index(peer, match + 1)
+        if self.leader is None:
+            self.expect_early_election()
+
+    def link_down(self, peer: str) -> None:
+        self._linked.discard(peer)
+
+    # ---- Sending
+
+    def before_apply(self) -> None:
+        """Send new entries first, so that the followers write while this member applies."""
+        self._responds_to_clients = self.commit_index > self.applied_index
+        if self._responds_to_clients and self.is_leader:
+            self.replicate()
+
+    def replicate(self) -> None:
+        # A commit index or a heartbeat would delay responses to clients. The next tick sends it.
+        if self._responds_to_clients and self._wal.last_index == self._sent_index:
             return
-        while self._wants_entries(progress):
-            if not self._send(peer, progress, term, commit_index, with_entries=True):
-                return
-            beat = False
-        if beat or (not progress.probing and progress.sent_commit < commit_index):
-            self._send(peer, progress, term, commit_index, with_entries=progress.probing)
+        self._sent_index = self._wal.last_index
+        beat = self.is_heartbeat_due
+        due = [
+            peer for peer in self._flows if peer in self._linked and (beat or self._is_due(peer))
+        ]
+        if due or beat:
+            self.send_entries_to(due, is_heartbeat=beat)
 
-    def _wants_entries(self, progress: Progress) -> bool:
-        window = progress.next - progress.match <= MAX_UNACKNOWLEDGED_ENTRIES
-        return progress.next <= self._wal.last_index and not progress.awaiting and window
+    def _is_due(self, peer: str) -> bool:
+        flow, next_index = self._flows[peer], self.next_index(peer)
+        if next_index <= self._wal.first_index:
+            return True  # The follower needs a snapshot.
+        if next_index <= self._wal.last_index:
+            return self._has_window(peer)
+        return not flow.probing and flow.sent_commit < self.commit_index
 
-    def _send(
-        self, peer: str, progress: Progress, term: int, commit_index: int, *, with_entries: bool
-    ) -> bool:
-        previous = progress.next - 1
-        entries = self._entries_from(progress.next) if with_entries else []
-        message = {
-            "type": "append",
-            "term": term,
-            "previous_index": previous,
-            "previous_term": self._wal.term_at(previous),
-            "entries": entries,
-            "commit": commit_index,
-        }
-        if not self._driver.post(peer, message):
-            return False
-        progress.sent(previous + len(entries))
-        progress.sent_commit = commit_index
-        return True
+    def _has_window(self, peer: str) -> bool:
+        unacknowledged = self.next_index(peer) - self.match_index(peer)
+        flow = self._flows[peer]
+        return not flow.awaiting if flow.probing else unacknowledged <= MAX_UNACKNOWLEDGED_ENTRIES
 
-    def _entries_from(self, index: int) -> list[Entry]:
-        entries = self._wal.slice(index, index + MAX_UNACKNOWLEDGED_ENTRIES)
-        size_bytes = 0
-        for count, (command, _, _) in enumerate(entries, 1):
-            size_bytes += len(command)
-            if size_bytes >= MAX_MESSAGE_BYTES:
-                return entries[:count]
-        return entries
+    def send_append(self, peer: str, message: Message) -> bool:
+        flow, is_sent = self._flows[peer], super().send_append(peer, message)
+        if flow.probing or not is_sent:
+            self.set_next_index(peer, message["previous_index"] + 1)
+        if is_sent:
+            flow.awaiting, flow.sent_commit = flow.probing, message["commit"]
+        return is_sent and self._has_window(peer)
+
+    # ---- Responses
+
+    def heard_from(self, peer: str) -> None:
+        if peer in self._flows:
+            super().heard_from(peer)
+
+    def snapshot_installed_by(self, peer: str, index: int) -> None:
+        self._on_append_reply(peer, {"term": self.term, "accepted": True, "match": index})
+
+    def _on_append_reply(self, peer: str, message: Message) -> None:
+        flow = self._flows.get(peer)
+        if flow is None:
+            return
+        next_index, match = self.next_index(peer), self.match_index(peer)
+        if message["accepted"]:
+            super()._on_append_reply(peer, message)
+            self.set_next_index(peer, max(next_index, self.match_index(peer) + 1))
+            if message["term"] == self.term:
+                flow.probing = flow.awaiting = False
+            return
+        previous = message["previous"]
+        if message["term"] != self.term:
+            return
+        if previous <= match or (flow.probing and previous != next_index - 1):
+            self.heard_from(peer)  # This rejection refers to a message that was superseded.
+            return
+        retry_after = max(match, min(previous - 1, message["match"]))
+        super()._on_append_reply(peer, {**message, "match": retry_after})
+        flow.probing, flow.awaiting = True, False
+
+    def retry_after(self, previous: int, proposed: int) -> int:
+        if not self._wal.first_index < previous <= self._wal.last_index:
+            return proposed
+        return consensus.before_conflicting_term(self._wal, self.commit_index, previous)

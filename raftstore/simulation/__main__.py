@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -11,6 +12,7 @@ import click
 
 from raftstore.simulation.planted import PLANTED
 from raftstore.simulation.planted import planted as plant
+from raftstore.simulation.planted.overrides import OVERRIDES, without
 from raftstore.simulation.run import Report, run_seed
 
 
@@ -24,13 +26,20 @@ def main() -> None:
 @click.option("--members", default=3, type=click.Choice([3, 5]), show_default=True)
 @click.option("--workers", default=1, show_default=True)
 @click.option("--bug", default="", help="plant this bug")
-def store(seeds: str, members: int, workers: int, bug: str) -> None:
-    """Run seeds against the store; status 1 if a promise was broken."""
+@click.option(
+    "--without",
+    "removed",
+    multiple=True,
+    type=click.Choice([*OVERRIDES, "all"]),
+    help="switch off this override of PySyncObj",
+)
+def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, ...]) -> None:
+    """Run seeds against the store. Exit with status 1 if there is a violation."""
     first, _, last = seeds.partition("..")
     numbers = range(int(first), int(last or first) + 1)
     with ProcessPoolExecutor(workers) as pool:
-        reports = pool.map(partial(run_with, bug, members), numbers)
-        failed = sum(_tell(report, bug) for report in reports)
+        reports = pool.map(partial(run_with, bug, members, removed=removed), numbers)
+        failed = sum(_tell(report, bug, removed) for report in reports)
     click.echo(f"{len(numbers)} seeds, {failed} with violations")
     sys.exit(1 if failed else 0)
 
@@ -49,8 +58,9 @@ def planted(seeds: int, only: str, members: int, workers: int) -> None:
     sys.exit(0 if names and found == len(names) else 1)
 
 
-def run_with(bug: str, members: int, seed: int) -> Report:
-    with plant(bug) if bug else nullcontext():
+def run_with(bug: str, members: int, seed: int, removed: Sequence[str] = ()) -> Report:
+    overrides = OVERRIDES if "all" in removed else removed
+    with plant(bug) if bug else nullcontext(), without(overrides):
         return run_seed(seed, members)
 
 
@@ -69,7 +79,7 @@ def _tell_found(name: str, report: Report | None) -> bool:
     return report is not None
 
 
-def _tell(report: Report, bug: str) -> bool:
+def _tell(report: Report, bug: str, removed: Sequence[str]) -> bool:
     click.echo(
         f"seed {report.seed}: {report.answered} of {report.calls} calls answered, "
         f"{report.revisions} revisions, {report.leases} leases, trace {report.trace_hash}"
@@ -77,12 +87,13 @@ def _tell(report: Report, bug: str) -> bool:
     if report.violations:
         click.echo("\n".join(f"  {fault}" for fault in report.faults))
         click.echo("\n".join(f"  VIOLATION {text}" for text in report.violations[:10]))
-        click.echo(f"  replay: {_replay(report, bug)}")
+        click.echo(f"  replay: {_replay(report, bug, removed)}")
     return bool(report.violations)
 
 
-def _replay(report: Report, bug: str) -> str:
-    return report.replay + (f" --bug '{bug}'" if bug else "")
+def _replay(report: Report, bug: str, removed: Sequence[str] = ()) -> str:
+    options = [f"--bug '{bug}'"] if bug else []
+    return " ".join([report.replay, *options, *(f"--without {name}" for name in removed)])
 
 
 if __name__ == "__main__":

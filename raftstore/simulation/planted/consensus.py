@@ -6,11 +6,8 @@ from typing import Any
 
 from actors.simulation.patching import Patch, replace, several
 from raftstore.member import Member
-from raftstore.raft import consensus, core, node
-
-
-def _stock_truncation(original: Any) -> Any:
-    return lambda log, entries: entries
+from raftstore.raft import consensus, core, engine, node
+from raftstore.simulation.planted.overrides import without
 
 
 def _no_read_index(original: Any) -> Any:
@@ -26,28 +23,33 @@ def _hasty_reads(original: Any) -> Any:
 
 
 def _minority_commit(original: Any) -> Any:
-    def committed(matches: Any, commit_index: int, term: int, term_at: Any) -> int:
-        highest = max(*matches, commit_index)
-        return highest if term_at(highest) == term else commit_index
+    def limit_commit(self: Any, before: int, proposed: int) -> int:
+        highest = max(before, self._wal.durable_index, *self.matches.values())
+        return highest if self._wal.term_at(highest) == self.term else before
 
-    return committed
+    return limit_commit
 
 
 def _unmatched_commit(original: Any) -> Any:
-    def decide(log: Any, commit_index: int, previous: Any, entries: Any, leader_commit: int) -> Any:
-        found = original(log, commit_index, previous, entries, leader_commit)
-        last = found.new_entries[-1][1] if found.new_entries else log.last_index
-        return found._replace(commit_index=max(found.commit_index, min(leader_commit, last)))
+    def on_append(self: Any, peer: str, message: Any) -> None:
+        original(self, peer, message)
+        if message["term"] == self.term:
+            self.commit_index = max(self.commit_index, min(message["commit"], self._wal.last_index))
 
-    return decide
+    return on_append
 
 
 def _any_vote(original: Any) -> Any:
-    return lambda voted_for, candidate, own, theirs: True
+    def on_vote(self: Any, peer: str, message: Any) -> None:
+        original(self, peer, message)
+        if message["term"] == self.term:
+            self.send(peer, {"type": "vote_reply", "term": self.term, "granted": True})
+
+    return on_vote
 
 
 def _short_logs_win(original: Any) -> Any:
-    return lambda voted_for, candidate, own, theirs: voted_for in (None, candidate)
+    return lambda self, peer, message: original(self, peer, message | {"last_term": 1 << 62})
 
 
 def _short_logs_may_try(original: Any) -> Any:
@@ -55,19 +57,17 @@ def _short_logs_may_try(original: Any) -> Any:
 
 
 PLANTED: dict[str, Patch] = {
-    "stock truncation": replace(consensus, "_skip_present", _stock_truncation),
+    "stock truncation": lambda: without(["TruncateOnlyOnConflict"]),
     "no read index": replace(node.RaftNode, "read_barrier", _no_read_index),
     "reads from the local state": replace(Member, "read", _local_reads),
     "reads before an entry of the own term": replace(
         core.Raft, "has_committed_in_term", _hasty_reads
     ),
-    "commit by a minority": replace(consensus, "committed_index", _minority_commit),
-    "a follower commits what it did not match": replace(
-        consensus, "decide_append", _unmatched_commit
-    ),
-    "votes for anybody": replace(consensus, "grants_vote", _any_vote),
+    "commit by a minority": replace(core.Raft, "limit_commit", _minority_commit),
+    "a follower commits what it did not match": replace(core.Raft, "_on_append", _unmatched_commit),
+    "votes for anybody": replace(engine.Engine, "_on_vote", _any_vote),
     "votes for shorter logs": several(
-        replace(consensus, "grants_vote", _short_logs_win),
+        replace(engine.Engine, "_on_vote", _short_logs_win),
         replace(consensus, "grants_pre_vote", _short_logs_may_try),
     ),
 }

@@ -79,7 +79,7 @@ def _forgotten_values(original: Any) -> Any:
 
 
 PLANTED: dict[str, Patch] = {
-    "acknowledged before fsync": replace(core.Raft, "send_after_sync", _ack_before_fsync),
+    "acknowledged before fsync": replace(core.Raft, "send", _ack_before_fsync),
     "no fsync": replace(wal.Wal, "sync", _no_fsync),
     "votes not persisted": replace(wal.Wal, "set_state", _volatile_votes),
     "writes go on behind a torn tail": replace(wal.Wal, "_continue", _kept_tail),

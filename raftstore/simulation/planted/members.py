@@ -9,12 +9,12 @@ from raftstore.raft import consensus, core, node
 
 
 def _anybody_counts(original: Any) -> Any:
-    def committed(self: Any) -> int:
-        everybody = [*(p.match for p in self.progress.values()), self._wal.durable_index]
-        counted = sorted(everybody, reverse=True)[: len(self.voters)]
-        return consensus.committed_index(counted, self.commit_index, self.term, self._wal.term_at)
+    def limit_commit(self: Any, before: int, proposed: int) -> int:
+        matches = sorted([*self.matches.values(), self._wal.durable_index], reverse=True)
+        counted = matches[consensus.quorum(len(self.voters)) - 1]
+        return counted if counted > before and self._wal.term_at(counted) == self.term else before
 
-    return committed
+    return limit_commit
 
 
 def _founders_again(original: Any) -> Any:
@@ -27,7 +27,7 @@ def _founders_again(original: Any) -> Any:
 
 PLANTED: dict[str, Patch] = {
     "learners and removed members count in quorums": replace(
-        core.Raft, "_committed", _anybody_counts
+        core.Raft, "limit_commit", _anybody_counts
     ),
     "snapshots have the founders as members": replace(node.RaftNode, "_restore", _founders_again),
 }

@@ -9,7 +9,7 @@ from typing import Any
 from actors.simulation.patching import Patch, replace, several
 from raftstore import client, connection
 from raftstore.member import Member
-from raftstore.raft import consensus, core, node, transport, wal
+from raftstore.raft import core, node, transport, wal
 from raftstore.simulation.planted.consensus import PLANTED as SIMULATED
 from raftstore.simulation.planted.durability import PLANTED as OF_DISKS
 
@@ -46,10 +46,6 @@ def _well_with_a_failed_disk(original: Any) -> Any:
     return health
 
 
-def _nothing(original: Any) -> Any:
-    return lambda *args: None
-
-
 def _lease_by_the_wall(original: Any) -> Any:
     """A leader that was confirmed answers for a while without asking the others."""
 
@@ -69,19 +65,26 @@ def _lease_by_the_wall(original: Any) -> Any:
     return read_barrier
 
 
-def _leads_for_its_lease(original: Any) -> Any:
-    def check_quorum(self: Any, now_s: float) -> None:
-        if self._clock.wall() >= getattr(self._driver, "surely_until_s", 0.0):
-            original(self, now_s)
+def _tick_without_quorum_check(original: Any, applies: Any = lambda raft: True) -> Any:
+    def tick(self: Any, *arguments: Any) -> None:
+        self.conf.leaderFallbackTimeout = 1e9 if applies(self) else self.conf.raftMaxTimeout
+        original(self, *arguments)
 
-    return check_quorum
+    return tick
+
+
+def _leads_for_its_lease(original: Any) -> Any:
+    def has_lease(raft: Any) -> bool:
+        return bool(raft._clock.wall() < getattr(raft._driver, "surely_until_s", 0.0))
+
+    return _tick_without_quorum_check(original, has_lease)
 
 
 def _everybody(original: Any) -> Any:
-    def committed(matches: Any, commit_index: int, term: int, term_at: Any) -> int:
-        return max(commit_index, min(matches))
+    def limit_commit(self: Any, before: int, proposed: int) -> int:
+        return max(before, min(proposed, self._wal.durable_index, *self.matches.values()))
 
-    return committed
+    return limit_commit
 
 
 def _dialled_once(original: Any) -> Any:
@@ -139,14 +142,14 @@ PLANTED: dict[str, Patch] = {
     ),
     ALONE: several(
         SIMULATED["no read index"],
-        replace(core.Raft, "_check_quorum", _nothing),
+        replace(core.Raft, "doTick", _tick_without_quorum_check),
     ),
     "a leader trusts its lease by the clock on the wall": several(
         replace(node.RaftNode, "read_barrier", _lease_by_the_wall),
-        replace(core.Raft, "_check_quorum", _leads_for_its_lease),
+        replace(core.Raft, "doTick", _leads_for_its_lease),
     ),
     "writes are acknowledged before a majority has them": SIMULATED["commit by a minority"],
-    "writes wait for every member": replace(consensus, "committed_index", _everybody),
+    "writes wait for every member": replace(core.Raft, "limit_commit", _everybody),
     "a link between members that broke stays so": replace(
         transport.PeerTransport, "_serve", _dialled_once
     ),

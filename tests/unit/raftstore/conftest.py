@@ -133,13 +133,13 @@ class SimulatedMember:
             self,
         )
         self.wal.sync()
-        self.raft._expect_election(1e6)
+        self.raft.expect_election(1e6)
         for peer in cluster.names:
             if peer != name:
                 self.raft.link_up(peer)
                 if peer in cluster.members:
                     cluster.members[peer].raft.link_up(name)
-        self.raft._expect_election(1e6)
+        self.raft.expect_election(1e6)
 
     # ---- RaftDriver
 
@@ -261,7 +261,7 @@ class SimulatedCluster:
     def elect(self, name: str, among: Sequence[str] | None = None) -> SimulatedMember:
         for member in self.members.values():
             member.raft._leader_seen_s = float("-inf")
-        self[name].raft._expect_election(0.0)
+        self[name].raft.expect_election(0.0)
         self.run(among)
         assert self[name].raft.is_leader
         return self[name]

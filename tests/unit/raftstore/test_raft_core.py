@@ -125,7 +125,7 @@ def test_t16_a_member_that_lost_its_links_does_not_depose_the_leader(cluster: Ma
     term = a.raft.term
     net.connect_only("AB")
     for _ in range(5):
-        net["C"].raft._expect_election(0.0)
+        net["C"].raft.expect_election(0.0)
         net.run(rounds=3)
     net.connect_only("ABC")
     net.run()
@@ -167,9 +167,12 @@ def test_votes_of_one_member_count_once_and_strangers_not_at_all(cluster: MakeCl
     net = cluster("ABCDE")
     a = net["A"]
     net.connect_only("A")
-    a.raft._campaign()
-    for _ in range(5):
-        a.raft.receive("B", {"type": "vote_reply", "term": a.raft.term, "granted": True})
+    a.raft.expect_election(0.0)
+    a.turn()
+    for peer in "BC":
+        a.raft.receive(peer, {"type": "pre_vote_reply", "term": 1, "granted": True, "current": 0})
+    for peer in "BBBXY":
+        a.raft.receive(peer, {"type": "vote_reply", "term": a.raft.term, "granted": True})
     assert not a.raft.is_leader
     a.raft.receive("C", {"type": "vote_reply", "term": a.raft.term, "granted": True})
     assert a.raft.is_leader
@@ -259,7 +262,7 @@ def _disturb(net: Any, rng: random.Random) -> None:
         net.relink()
     elif action < 0.5:
         net.clock.now_s += 13
-        net[rng.choice(net.names)].raft._expect_election(0.0)
+        net[rng.choice(net.names)].raft.expect_election(0.0)
 
 
 def _propose(net: Any, command: bytes, acknowledged: list[bytes]) -> None:

@@ -114,7 +114,7 @@ def test_a_learner_gets_the_log_and_counts_for_no_quorum(cluster: Any) -> None:
     proposed = a.propose(b"x")
     net.run()
     assert proposed == []
-    d.raft._expect_election(0.0)
+    d.raft.expect_election(0.0)
     net.run("D", rounds=5)
     assert d.raft.term == a.raft.term
 
@@ -160,9 +160,12 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed(cluster: Any) ->
     a, b = net.elect("A"), net["B"]
     with pytest.raises(UnhealthyCluster):
         change(b, adding("D"))
-    a.raft._noop_index = a.wal.last_index + 1
+    a.raft.transfer_leadership("B", lambda _: None)
+    while not b.raft.is_leader:
+        net.run(rounds=1)
+    assert not b.raft.has_committed_in_term
     with pytest.raises(UnhealthyCluster):
-        change(a, adding("D"))
+        change(b, adding("D"))
 
 
 def test_a_removed_follower_is_told_and_the_others_need_it_no_more(cluster: Any) -> None:
@@ -174,8 +177,8 @@ def test_a_removed_follower_is_told_and_the_others_need_it_no_more(cluster: Any)
     assert removed == [Outcome.APPLIED]
     assert net["C"].removed
     assert [*a.raft.voters] == [*net["B"].raft.voters] == ["A", "B"]
-    assert set(a.raft.progress) == {"B"}
-    net["C"].raft._expect_election(0.0)
+    assert set(a.raft.matches) == {"B"}
+    net["C"].raft.expect_election(0.0)
     net.run("C", rounds=3)
     assert a.raft.is_leader
 
@@ -282,7 +285,7 @@ def test_random_changes_under_partitions_lose_nothing_that_was_acknowledged(
             net.relink()
         if rng.random() < 0.2:
             net.clock.now_s += 13
-            net[rng.choice(net.names)].raft._expect_election(0.0)
+            net[rng.choice(net.names)].raft.expect_election(0.0)
         for leader in [m for m in net.members.values() if m.raft.is_leader]:
             command = b"%d%s" % (step, leader.name.encode())
             leader.raft.propose(

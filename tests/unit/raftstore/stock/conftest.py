@@ -57,7 +57,7 @@ class StockSyncObj(SyncObj):  # type: ignore[misc]
         self.applied: list[bytes] = []
         for peer in peers:
             self._links.connect(peer.id)
-        self._expect_election(1e6)
+        self.expect_election(1e6)
 
     @replicated  # type: ignore[misc]
     def put(self, command: bytes) -> int:
@@ -81,7 +81,7 @@ class StockSyncObj(SyncObj):  # type: ignore[misc]
             callback=lambda result, error: callback(_OUTCOMES.get(error, Outcome.UNKNOWN), result),
         )
 
-    def _expect_election(self, delay_s: float) -> None:
+    def expect_election(self, delay_s: float) -> None:
         self._SyncObj__raftElectionDeadline = self._cluster.clock.now() + delay_s - 1e-6
 
     @property
@@ -150,7 +150,7 @@ class System:
         """The library as a cluster of one, with a journal and a dump as files; it leads."""
         files = {"journalFile": str(folder / "journal"), "fullDumpFile": str(folder / "dump")}
         member = StockSyncObj(net, net.names[0], **files)
-        member._expect_election(0.0)
+        member.expect_election(0.0)
         for _ in range(10):
             net.clock.now_s += 0.1
             member.doTick(0)

@@ -225,10 +225,10 @@ def test_t16_a_member_that_lost_its_links_does_not_depose_the_leader(system: Any
     term = a.raft.term
     net.connect_only("AB")
     for _ in range(5):
-        net["C"].raft._expect_election(0.0)
+        net["C"].raft.expect_election(0.0)
         net.run(rounds=3)
     net.connect_only("ABC")
-    net["C"].raft._expect_election(0.0)
+    net["C"].raft.expect_election(0.0)
     net.run()
     system.expect(a.raft.is_leader and a.raft.term == term)
 
@@ -243,7 +243,7 @@ def test_t18_a_leader_is_not_ready_before_an_entry_of_its_own_term_is_committed(
     for member in net.members.values():
         member.raft._leader_seen_s = float("-inf")
     b = net["B"]
-    b.raft._expect_election(0.0)
+    b.raft.expect_election(0.0)
     while not b.raft.is_leader:
         net.clock.now_s += 0.01
         for name in "BC":
@@ -296,7 +296,7 @@ def test_a_vote_that_is_repeated_counts_once(system: Any) -> None:
     net = system.cluster("ABCDE")
     net.connect_only("AB")
     a = net["A"]
-    a.raft._expect_election(0.0)
+    a.raft.expect_election(0.0)
     for _ in range(4):
         net.clock.now_s += 0.01
         a.turn()

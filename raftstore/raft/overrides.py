@@ -1,0 +1,191 @@
+"""Guards around the parts of PySyncObj 0.3.17 that break a rule of Raft.
+
+Each class guards one rule and then calls the library. Sections are those of the Raft paper
+(extended version). `tests/unit/raftstore/test_overrides.py` removes one class at a time and shows
+a schedule that then fails.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from raftstore.raft import consensus
+from raftstore.raft.consensus import Position, SafetyViolation
+from raftstore.raft.engine import Engine
+from raftstore.raft.interface import Message
+
+_logger = logging.getLogger(__name__)
+
+
+class TruncateOnlyOnConflict(Engine):
+    """Section 5.3: a follower deletes entries only if they conflict with the leader's.
+
+    The library deletes everything after the previous entry of any append. A repeated message or a
+    heartbeat thus removes entries that the leader has already counted towards a majority.
+    """
+
+    _has_new_entries = False
+
+    def _on_append(self, peer: str, message: Message) -> None:
+        if message["term"] >= self.term:
+            previous = Position(message["previous_term"], message["previous_index"])
+            previous, entries = consensus.skip_present(
+                self._wal, self.commit_index, previous, message["entries"]
+            )
+            moved = {"previous_term": previous.term, "previous_index": previous.index}
+            message = {**message, **moved, "entries": entries}
+            self._has_new_entries = bool(entries)
+        super()._on_append(peer, message)
+
+    def may_truncate(self) -> bool:
+        return self._has_new_entries
+
+
+class CommitOnlyMatchedEntries(Engine):
+    """Figure 2, AppendEntries step 5: a follower commits at most up to the last new entry.
+
+    The library commits up to the end of its own log, which may be left from an older leader.
+    """
+
+    def _on_append(self, peer: str, message: Message) -> None:
+        matched = message["previous_index"] + len(message["entries"])
+        if message["commit"] > matched:
+            message = {**message, "commit": matched}
+        super()._on_append(peer, message)
+
+
+class IgnoreStaleReplies(Engine):
+    """Section 5.1: a response from an earlier term is ignored.
+
+    The library's responses have no term. A delayed one counts for entries that its sender never
+    received.
+    """
+
+    def _on_append_reply(self, peer: str, message: Message) -> None:
+        if message["term"] >= self.term:
+            super()._on_append_reply(peer, message)
+
+
+class AdoptHigherTerms(Engine):
+    """Section 5.1: stale requests are rejected, and a higher term in any response is adopted.
+
+    The library drops a stale append silently and never reads a term from a response. A member
+    whose term is ahead then ignores the leader for ever, because pre-vote keeps it from
+    deposing that leader.
+    """
+
+    def _on_append(self, peer: str, message: Message) -> None:
+        if message["term"] < self.term:
+            rejection = {"accepted": False, "previous": message["previous_index"], "match": 0}
+            self.send(peer, {"type": "append_reply", "term": self.term, **rejection})
+        super()._on_append(peer, message)
+
+    def receive(self, peer: str, message: Message) -> None:
+        # The term of a pre-vote is only a proposal, so its response names the current term too.
+        if message["type"].endswith("_reply"):
+            term = message["current" if "current" in message else "term"]
+            if term > self.term:
+                self.step_down(term)
+        super().receive(peer, message)
+
+
+class CountEachVoteOnce(Engine):
+    """Section 5.2: a candidate needs the votes of a majority of the voters.
+
+    The library counts messages, including duplicates and those of members that may not vote.
+    """
+
+    _votes: tuple[int, frozenset[str]] = (0, frozenset())
+
+    def _on_vote_reply(self, peer: str, message: Message) -> None:
+        voted = self._votes[1] if self._votes[0] == self.term else frozenset()
+        is_new = peer in self._journal.configurations.current.voters and peer not in voted
+        if is_new and message["granted"] and message["term"] == self.term:
+            self._votes = self.term, voted | {peer}
+            super()._on_vote_reply(peer, message)
+
+
+class PersistBeforeSending(Engine):
+    """Figure 2: term, vote and entries are on stable storage before a message depends on them.
+
+    The library sends at once and never syncs. Here the messages wait until the driver has synced
+    the log. A leader's entries leave earlier, once its term is durable (thesis 10.2.1).
+    """
+
+    def send(self, peer: str, message: Message) -> None:
+        self._ready.append((peer, message))
+
+    def send_append(self, peer: str, message: Message) -> bool:
+        if self._wal.durable_index >= self.noop_index:
+            return super().send_append(peer, message)
+        self._ready.append((peer, message))
+        return True
+
+
+class CommitOnlyDurableEntries(Engine):
+    """Thesis 10.2.1: a leader counts itself only for entries that are on its own disk.
+
+    The library always counts the leader, so a single voter commits before its log is synced.
+    """
+
+    def limit_commit(self, before: int, proposed: int) -> int:
+        durable = self._wal.durable_index
+        if proposed <= durable:
+            return proposed
+        # Section 5.4.2: only an entry of the current term is committed by counting.
+        return max(before, durable) if durable >= self.noop_index else before
+
+
+class ErrorsAreResults(Engine):
+    """State machine safety (figure 3): every member applies each entry exactly once.
+
+    If a command raises, the library applies it again in every tick and stops sending heartbeats.
+    Here the exception is the command's result. Only a failure of the host stops the member.
+    """
+
+    def execute(self, index: int, command: bytes) -> Any:
+        try:
+            return super().execute(index, command)
+        except (MemoryError, OSError) as error:
+            raise SafetyViolation(f"cannot apply entry {index}: {error}") from error
+        except Exception as error:
+            _logger.exception("failed to apply entry %d", index)
+            return error
+
+
+class IsolateCallbacks(Engine):
+    """State machine safety (figure 3): every member applies each entry exactly once.
+
+    If a client's callback raises, the library applies the entry again, on this member only.
+    """
+
+    def call_back(self, callback: Callable[..., None], *arguments: Any) -> None:
+        try:
+            super().call_back(callback, *arguments)
+        except Exception:
+            _logger.exception("the callback of a proposal failed")
+
+
+class Guarded(
+    AdoptHigherTerms,
+    CommitOnlyMatchedEntries,
+    TruncateOnlyOnConflict,
+    IgnoreStaleReplies,
+    CountEachVoteOnce,
+    PersistBeforeSending,
+    CommitOnlyDurableEntries,
+    ErrorsAreResults,
+    IsolateCallbacks,
+):
+    """The library with all overrides."""
+
+    def __init__(self, *arguments: Any) -> None:
+        self._ready: list[tuple[str, Message]] = []
+        super().__init__(*arguments)
+
+    def take_ready(self) -> list[tuple[str, Message]]:
+        """Return the waiting messages. The driver calls this after it has synced the log."""
+        ready, self._ready = self._ready, []
+        return ready

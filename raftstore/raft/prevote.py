@@ -1,0 +1,104 @@
+"""Adds pre-vote and leader stickiness to the library's elections (thesis 9.6 and 4.2.3)."""
+
+from __future__ import annotations
+
+import math
+
+from raftstore.raft import consensus
+from raftstore.raft.consensus import Position, SafetyViolation
+from raftstore.raft.interface import Message
+from raftstore.raft.overrides import Guarded
+
+
+class PreVote(Guarded):
+    """Lets the library start an election only after a majority has said that it would vote."""
+
+    _leader_seen_s = -math.inf
+    _pre_votes: set[str] | None = None
+
+    def may_campaign(self) -> bool:
+        voters = self._journal.configurations.current.voters
+        if self._name not in voters:
+            self.expect_election()
+            return False
+        if not self.is_taking_over and not self._has_pre_votes():
+            self.expect_election()
+            self.step_down(self.term)
+            self._pre_votes = {self._name}
+            last = self._position()
+            request = {"term": self.term + 1, "last_term": last.term, "last_index": last.index}
+            for peer in voters:
+                if peer != self._name:
+                    self.send(peer, {"type": "pre_vote", **request})
+            if not self._has_pre_votes():
+                return False
+        self._pre_votes = None
+        return True
+
+    def _has_pre_votes(self) -> bool:
+        voters = self._journal.configurations.current.voters
+        return consensus.is_quorum(self._pre_votes or (), voters)
+
+    def _on_pre_vote(self, peer: str, message: Message) -> None:
+        theirs = Position(message["last_term"], message["last_index"])
+        granted = consensus.grants_pre_vote(
+            self.term, message["term"], self._position(), theirs, self._is_leader_alive()
+        )
+        reply = {"term": message["term"], "granted": granted, "current": self.term}
+        self.send(peer, {"type": "pre_vote_reply", **reply})
+
+    def _on_pre_vote_reply(self, peer: str, message: Message) -> None:
+        if self._pre_votes is None or message["term"] != self.term + 1 or not message["granted"]:
+            return
+        self._pre_votes.add(peer)
+        if self._has_pre_votes():
+            self.expect_election(0.0)
+            self.doTick()
+
+    def _on_vote(self, peer: str, message: Message) -> None:
+        if message["by_transfer"] or not self._is_leader_alive():
+            if message["term"] > self.term:
+                self._pre_votes = None
+            super()._on_vote(peer, message)
+
+    def _on_timeout_now(self, peer: str, message: Message) -> None:
+        if self._name in self._journal.configurations.current.voters:
+            super()._on_timeout_now(peer, message)
+
+    def _on_append(self, peer: str, message: Message) -> None:
+        self._saw_leader(message["term"])
+        super()._on_append(peer, message)
+
+    def follow_leader(self, peer: str, term: int) -> bool:
+        self._saw_leader(term)
+        return super().follow_leader(peer, term)
+
+    def step_down(self, term: int) -> None:
+        self._pre_votes = None
+        super().step_down(term)
+
+    def peer_silenced(self, peer: str) -> None:
+        """Start a pre-vote soon if the leader's connection broke, because it may have died."""
+        if peer == self.leader and not self.is_leader:
+            self._leader_seen_s = -math.inf
+            self.expect_early_election()
+
+    def expect_early_election(self) -> None:
+        """Shorten the election timer. If there is a leader, the pre-vote does not disturb it."""
+        is_alone = [*self._journal.configurations.current.voters] == [self._name]
+        share = 0.0 if is_alone else self._randomness.uniform(0.05, 0.4)
+        self.expect_election(share * self._timing.election_timeout_s[0])
+
+    def _saw_leader(self, term: int) -> None:
+        if term == self.term and self.is_leader:
+            raise SafetyViolation(f"two leaders in term {term}")
+        if term >= self.term:
+            self._leader_seen_s, self._pre_votes = self._clock.now(), None
+
+    def _is_leader_alive(self) -> bool:
+        silent_s = self._clock.now() - self._leader_seen_s
+        return self.is_leader or silent_s < self._timing.election_timeout_s[0]
+
+    def _position(self) -> Position:
+        _, index, term = self._wal.entries[-1]
+        return Position(term, index)

@@ -1,0 +1,29 @@
+"""Switches off our overrides of PySyncObj. No setting of a real member leads here."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections.abc import Iterable, Iterator
+
+from raftstore.raft.overrides import Guarded
+
+OVERRIDES: dict[str, type] = {override.__name__: override for override in Guarded.__bases__}
+
+
+@contextlib.contextmanager
+def without(names: Iterable[str]) -> Iterator[None]:
+    """Remove the methods of these overrides, so that the library's behaviour applies."""
+    removed = [
+        (OVERRIDES[name], method, function)
+        for name in set(names)
+        for method, function in vars(OVERRIDES[name]).items()
+        if inspect.isfunction(function)
+    ]
+    for override, method, _ in removed:
+        delattr(override, method)
+    try:
+        yield
+    finally:
+        for override, method, function in removed:
+            setattr(override, method, function)
