@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Any
 
 from actors import tls as tls_files
 from actors.seams import Seams
 from raftstore import identity, wire
 from raftstore.calls import StoreCalls
-from raftstore.connection import ConnectionLost, Connector, ServerConnection, bounded
+from raftstore.connection import ConnectionLost, Connector, ServerConnection, bounded, whole
 from raftstore.endpoint import MemberClient
 from raftstore.errors import (
     MemberNotFound,
@@ -45,6 +45,8 @@ from raftstore.wire import Kind
 MAX_IN_FLIGHT = 1024
 STATUS_TIMEOUT_S = 2.0
 RETRY_S = 0.02
+FALLBACK_S = 1.0
+READ_ATTEMPTS = 3
 __all__ = ["Store", "StoreClient"]
 
 
@@ -113,6 +115,14 @@ class StoreClient(StoreCalls):
         return wire.decode_result(op, answer)
 
     async def query(self, operation: Sequence[Any], *, serializable: bool = False) -> Any:
+        for _ in range(READ_ATTEMPTS - 1):
+            response = await self.read(operation, serializable)
+            with suppress(Unavailable):  # The leader changed between two slices.
+                return await whole(response)
+        return await whole(await self.read(operation, serializable))
+
+    async def read(self, operation: Sequence[Any], serializable: bool = False) -> Any:
+        """Like `query`, but return a SlicedResult for a large result."""
         return await self._repeat("read", [wire.pack(operation), serializable])
 
     # ---- watches
@@ -125,10 +135,12 @@ class StoreClient(StoreCalls):
         start_revision: int = 0,
         prev_kv: bool = False,
         filters: Sequence[EventType] = (),
+        fallback: MemberClient | None = None,
     ) -> AsyncGenerator[WatchBatch, None]:
+        """See `Store.watch`. `fallback` serves the watch while no leader can be reached."""
         next_revision = start_revision
         while True:
-            connection = await self._connection(None)
+            connection = await self._watch_connection(fallback)
             arguments = (key, range_end, next_revision, prev_kv, list(filters))
             try:
                 async with aclosing(connection.stream("watch", arguments)) as batches:
@@ -138,6 +150,14 @@ class StoreClient(StoreCalls):
                         yield batch
             except (ConnectionLost, Unavailable):
                 await self._seams.clock.sleep(RETRY_S)
+
+    async def _watch_connection(self, fallback: MemberClient | None) -> ServerConnection:
+        while fallback is not None:
+            with suppress(Unavailable):
+                return await self._connection(self._seams.clock.now() + FALLBACK_S)
+            with suppress(OSError):
+                return await fallback.connected()
+        return await self._connection(None)
 
     async def request_progress(self) -> None:
         """Have every watch that is up to date yield an empty batch with its revision."""

@@ -6,18 +6,24 @@ import asyncio
 import logging
 import ssl
 from collections import deque
-from collections.abc import AsyncGenerator, Awaitable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
+from contextlib import closing
+from functools import reduce
+from operator import getitem
 from typing import Any, TypeVar
 
 from actors.seams import Clock, Seams
 from actors.seams.clock import TimerHandle
 from actors.tasks import Tasks
 from raftstore import wire
-from raftstore.errors import InvalidRequest, NotLeader, StoreError
+from raftstore.errors import InvalidRequest, NotLeader, StoreError, Unavailable
 from raftstore.framing import FrameProtocol
 from raftstore.raft.transport import split_address
+from raftstore.slices import Path
 
 MAX_QUEUED_BATCHES = 1024
+MAX_QUEUED_BYTES = 8 << 20
+SLICE_TIMEOUT_S = 30.0
 PING_S = 1.0
 PING_TIMEOUT_S = 1.0
 CONNECT_TIMEOUT_S = 2.0
@@ -38,19 +44,66 @@ class ConnectionLost(Exception):
 
 
 class _Stream:
-    """Answers that belong to one watch, bounded: a reader that lags restarts the watch."""
+    """The bounded queue of one watch. After an overflow the reader starts the watch again."""
 
     def __init__(self) -> None:
-        self.answers: deque[Any] = deque()
+        self.answers: deque[tuple[Any, int]] = deque()
+        self.size_bytes = 0
         self.news = asyncio.Event()
         self.overflowed = False
 
-    def add(self, answer: Any) -> None:
-        if len(self.answers) >= MAX_QUEUED_BATCHES:
+    def add(self, answer: Any, size_bytes: int) -> None:
+        if len(self.answers) >= MAX_QUEUED_BATCHES or self.size_bytes >= MAX_QUEUED_BYTES:
             self.overflowed = True
-        elif not self.overflowed:
-            self.answers.append(answer)
+        else:
+            self.answers.append((answer, size_bytes))
+            self.size_bytes += size_bytes
         self.news.set()
+
+    def take(self) -> Any:
+        answer, size_bytes = self.answers.popleft()
+        self.size_bytes -= size_bytes
+        return answer
+
+
+class SlicedResult:
+    """A large result that the member keeps until `close`: see `slices`.
+
+    `head` is the result with empty lists at `paths`.
+    """
+
+    def __init__(self, connection: ServerConnection, read_id: int, response: Any) -> None:
+        self._connection, self._read_id = connection, read_id
+        self.head = response[0]
+        self.paths: dict[Path, int] = {tuple(path): n for n, path in enumerate(response[1])}
+
+    async def slices(self, path: Path) -> AsyncIterator[list[Any]]:
+        """Yield the keys of one list, a slice at a time. Raises Unavailable."""
+        offset, has_more = 0, True
+        while has_more:
+            arguments = self._read_id, self.paths[path], offset
+            deadline_s = self._connection.clock.now() + SLICE_TIMEOUT_S
+            try:
+                kvs, has_more = await self._connection.request("slice", arguments, deadline_s)
+            except (ConnectionLost, TimeoutError) as error:
+                raise Unavailable("the member stopped responding during a large read") from error
+            offset += len(kvs)
+            yield kvs
+
+    def close(self) -> None:
+        self._connection.post("cancel", [self._read_id])
+
+
+async def whole(response: Any) -> Any:
+    """Return the complete result of a read, whether it is sliced or not. Raises Unavailable."""
+    if not isinstance(response, SlicedResult):
+        return response
+    with closing(response):
+        for path in response.paths:
+            kvs = reduce(getitem, path, response.head)
+            async for part in response.slices(path):
+                kvs += part
+    return response.head
 
 
 class ServerConnection(FrameProtocol):
@@ -60,7 +113,7 @@ class ServerConnection(FrameProtocol):
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()
-        self._clock = clock
+        self.clock = clock
         self._next_id = 0
         self._waiting: dict[int, tuple[asyncio.Future[Any], float]] = {}
         self._streams: dict[int, _Stream] = {}
@@ -73,7 +126,7 @@ class ServerConnection(FrameProtocol):
     async def request(
         self, method: str, arguments: Sequence[Any], deadline_s: float = NEVER_S
     ) -> Any:
-        """Send and await the answer.
+        """Send a request and return its response. A large read returns a SlicedResult.
 
         Raises what the member raised, ConnectionLost, or TimeoutError after `deadline_s`.
         """
@@ -85,19 +138,26 @@ class ServerConnection(FrameProtocol):
         if deadline_s < self._timer_due_s:
             self._arm(deadline_s)
         try:
-            return wire.answer(await future)
+            response = await future
+        except (asyncio.CancelledError, TimeoutError):
+            if method == "read":
+                self.post("cancel", [request_id])
+            raise
         finally:
             self._waiting.pop(request_id, None)
+        if response[0] == wire.SLICED:
+            return SlicedResult(self, request_id, response[1])
+        return wire.answer(response)
 
     def _arm(self, due_s: float) -> None:
         """One timer serves all requests: most are answered long before it fires."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
-        self._timer = self._clock.call_later(due_s - self._clock.now(), self._expire)
+        self._timer = self.clock.call_later(due_s - self.clock.now(), self._expire)
 
     def _expire(self) -> None:
-        now_s = self._clock.now()
+        now_s = self.clock.now()
         for future, deadline_s in self._waiting.values():
             if deadline_s <= now_s and not future.done():
                 future.set_exception(TimeoutError())
@@ -119,13 +179,16 @@ class ServerConnection(FrameProtocol):
         try:
             while True:
                 while stream.answers:
-                    yield wire.answer(stream.answers.popleft())
+                    yield wire.answer(stream.take())
                 if stream.overflowed or self.lost.is_set():
                     raise ConnectionLost(sent=True)
                 stream.news.clear()
                 await stream.news.wait()
         finally:
-            del self._streams[request_id]
+            self._cancel_stream(request_id)
+
+    def _cancel_stream(self, request_id: int) -> None:
+        if self._streams.pop(request_id, None) is not None:
             self.post("cancel", [request_id])
 
     def received(self, message: Any) -> None:
@@ -138,7 +201,11 @@ class ServerConnection(FrameProtocol):
             if not waiting[0].done():
                 waiting[0].set_result((succeeded, value))
         elif (stream := self._streams.get(request_id)) is not None:
-            stream.add((succeeded, value))
+            stream.add((succeeded, value), self.frame_bytes)
+            if stream.overflowed:
+                self._cancel_stream(request_id)
+        elif succeeded == wire.SLICED:
+            self.post("cancel", [request_id])
 
     def closed(self, error: Exception | None) -> None:
         self.lost.set()
@@ -160,6 +227,7 @@ async def dial(seams: Seams, endpoint: str, context: ssl.SSLContext | None) -> S
             host, port, lambda: ServerConnection(seams.clock), tls=context, server_name=host
         )
     assert isinstance(connection, ServerConnection)
+    connection.post("ping", ["slices"])  # Older members reject this, and send whole results.
     return connection
 
 

@@ -9,9 +9,9 @@ from typing import Any, Self
 
 from actors.seams import Seams
 from raftstore import wire
-from raftstore.connection import ConnectionLost, ServerConnection, bounded, dial
+from raftstore.connection import ConnectionLost, ServerConnection, bounded, dial, whole
 from raftstore.errors import Unavailable
-from raftstore.types import HashKv, MemberStatus, Range, Txn
+from raftstore.types import HashKv, Members, MemberStatus, Range, Txn
 
 MAX_IN_FLIGHT = 1024
 
@@ -45,7 +45,18 @@ class MemberClient:
         return wire.decode_result(op, await self.query(wire.encode_op(op), serializable))
 
     async def query(self, operation: Sequence[Any], serializable: bool = True) -> Any:
+        return await whole(await self.read(operation, serializable))
+
+    async def read(self, operation: Sequence[Any], serializable: bool = True) -> Any:
+        """Like `query`, but return a SlicedResult for a large result."""
         return await self._request("read", [wire.pack(operation), serializable])
+
+    async def member_list(self) -> Members:
+        """Return the members as this one knows them."""
+        return wire.decode_members(await self._request("member_list", [False]))
+
+    async def request_progress(self) -> None:
+        await self._request("progress", [])
 
     async def status(self) -> MemberStatus:
         return MemberStatus(*await self._request("status", []))
@@ -66,12 +77,13 @@ class MemberClient:
         deadline_s = self._seams.clock.now() + self._timeout_s
         async with self._in_flight:
             try:
-                connection = await bounded(self._seams, self._connected(), deadline_s)
+                connection = await bounded(self._seams, self.connected(), deadline_s)
                 return await connection.request(method, arguments, deadline_s)
             except (OSError, TimeoutError, ConnectionLost) as error:
                 raise Unavailable(f"no answer from {self.endpoint}") from error
 
-    async def _connected(self) -> ServerConnection:
+    async def connected(self) -> ServerConnection:
+        """Raises OSError, TimeoutError."""
         async with self._connecting:
             if self._connection is None or self._connection.lost.is_set():
                 self._connection = await dial(self._seams, self.endpoint, self._tls)

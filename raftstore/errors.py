@@ -18,6 +18,10 @@ class Unavailable(StoreError):
     """No member could take the request in time; it was surely not applied."""
 
 
+class NoLeader(Unavailable):
+    """The client requires a leader, and the member knows none."""
+
+
 class UnknownOutcome(StoreError):
     """The request was sent and its answer lost: it may or may not have been applied."""
 
@@ -66,6 +70,10 @@ class ValueProvided(InvalidRequest):
 
 class LeaseProvided(InvalidRequest):
     """A put that keeps the lease must not give one."""
+
+
+class NegativeRevision(InvalidRequest):
+    """A read names a revision below 0."""
 
 
 class InvalidSortOption(InvalidRequest):

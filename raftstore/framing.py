@@ -21,6 +21,8 @@ class FrameProtocol(TurnProtocol):
     def __init__(self) -> None:
         super().__init__()
         self._buffer = bytearray()
+        self.frame_bytes = 0
+        """The size of the message that `received` is handling."""
 
     # ---- for subclasses
 
@@ -63,6 +65,6 @@ class FrameProtocol(TurnProtocol):
                 start = offset + _LENGTH.size
                 if end - start < size:
                     break
-                offset = start + size
+                offset, self.frame_bytes = start + size, size
                 self.received(wire.unpack(view[start:offset]))
         return offset

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import ssl
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import Any
 
@@ -15,7 +15,6 @@ from actors.seams.clock import TimerHandle
 from actors.seams.network import Listener
 from actors.settings import read
 from raftstore import wire
-from raftstore.backpressure import Backpressure
 from raftstore.batcher import Batcher
 from raftstore.compaction import CompactionPolicy, Compactions
 from raftstore.errors import InvalidRequest, NoSpace, NotLeader, StoreError, Unavailable
@@ -33,7 +32,7 @@ from raftstore.raft.membership import Peer
 from raftstore.raft.node import RaftNode
 from raftstore.raft.snapshotter import SnapshotPolicy
 from raftstore.raft.transport import split_address
-from raftstore.service import Answer, Connection
+from raftstore.service import Answer, Connection, Query
 from raftstore.settings import MemberSettings
 from raftstore.state import ReplicatedState
 from raftstore.types import Alarm, MemberStatus
@@ -96,6 +95,7 @@ class Member:
         self._batcher = Batcher(node.propose, self._leader_address)
         self._lessor = Lessor(seams.clock, lambda: self._state.machine.leases, self._revoke)
         self._state.machine.on_lease = self._lessor.changed
+        self._state.machine.on_compaction = self._compacted
         await node.start(seams)
         self._members = MemberAdmin(node)
         self._alarm = Alarm(self._members.own_id, "nospace")
@@ -182,25 +182,20 @@ class Member:
             raise NotLeader(self._leader_address())
         operation = wire.unpack(request.operation)
         requests.check(operation)
-        self._check_quota(operation)
+        self._check_quota(operation, len(request.operation))
         self._batcher.add(request, answer)
 
-    def read(
-        self, operation: Any, serializable: bool, backpressure: Backpressure, answer: Answer
-    ) -> None:
-        """Answer a question about the state: linearizable, or as it is here.
+    def read(self, operation: Any, serializable: bool, ready: Callable[[Query], None]) -> None:
+        """Pass `ready` a function that reads the state, once that state is recent enough.
 
-        If the client has to be waited for, the answer is of a later state, but one that was the
-        newest at some time since the question.
+        The function may be called later. It then reads a later state, which is still one that
+        was current at some time since the request.
         """
         question = wire.unpack(operation)
         requests.check_question(question)
 
         def confirmed(leads: bool) -> None:
-            if leads:
-                backpressure.run(lambda: answer(self._read_now(question)))
-            else:
-                answer(wire.failure(NotLeader(self._leader_address())))
+            ready(lambda: self._read_now(question, leads))
 
         if serializable:
             confirmed(True)
@@ -261,14 +256,14 @@ class Member:
         head, chunks = self._state.cut()
         return chain((head,), chunks)
 
-    def _read_now(self, question: Any) -> bytes:
+    def _read_now(self, question: Any, is_confirmed: bool) -> Any:
+        if not is_confirmed:
+            raise NotLeader(self._leader_address())
         try:
-            return wire.success(self._state.machine.query(question))
-        except StoreError as error:
-            return wire.failure(error)
-        except (TypeError, ValueError) as error:  # it must not touch replication
-            _logger.exception("a question that was found in order cannot be answered")
-            return wire.failure(InvalidRequest(f"malformed question: {error}"))
+            return self._state.machine.query(question, in_steps=True)
+        except (TypeError, ValueError) as error:  # This must not reach the replication code.
+            _logger.exception("failed to execute a read that passed validation")
+            raise InvalidRequest(f"malformed question: {error}") from error
 
     def _when_confirmed(self, work: Any, answer: Answer) -> None:
         """Answer with `work()` once this member is known to lead and to be up to date."""
@@ -283,13 +278,14 @@ class Member:
         assert self._node is not None
         self._node.read_barrier(done)
 
-    def _check_quota(self, operation: Any) -> None:
-        """Raises NoSpace, and the alarm that makes every member refuse what grows the store."""
-        if self._state.machine.store.size_bytes <= self._quota_bytes or not grows(operation):
+    def _check_quota(self, operation: Any, size_bytes: int) -> None:
+        """Raise NoSpace and the NOSPACE alarm if the operation would exceed the quota."""
+        size_bytes += self._state.machine.store.size_bytes
+        if size_bytes <= self._quota_bytes or not grows(operation):
             return
         if self._alarm not in self._state.machine.alarms.all():
             self._propose([Kind.ALARM, "raise", *self._alarm])
-        raise NoSpace(f"the store holds more than its quota of {self._quota_bytes} bytes")
+        raise NoSpace(f"the store would exceed its quota of {self._quota_bytes} bytes")
 
     def _raft(self) -> Any:
         if self._node is None or self._failure is not None:
@@ -329,6 +325,11 @@ class Member:
         if revision and self._node is not None and self._node.raft.is_leader:
             self._propose([Kind.COMPACT, revision])
         self._compact_timer = self._seams.clock.call_later(self._policy.interval_s, self._compact)
+
+    def _compacted(self) -> None:
+        """Advance idle watches, or they would resume at a compacted revision after a failover."""
+        for connection in self._connections:
+            connection.report_progress()
 
     def _report_progress(self) -> None:
         lost = self._node is None or self._node.raft.leader is None

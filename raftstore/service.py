@@ -17,15 +17,21 @@ from raftstore.errors import InvalidRequest, StoreError
 from raftstore.framing import FrameProtocol
 from raftstore.identity import Organizations, is_allowed
 from raftstore.mvcc.state_machine import Request
+from raftstore.slices import SlicedReads
 from raftstore.types import EventType
 from raftstore.watch import Watcher, WatchHub
 
 MAX_REQUEST_BYTES = 16 << 20
 MAX_PENDING = 10_000
-MAX_WATCHES = 10_000
+MAX_WATCHES = 1_000_000
+"""A gateway has all the watches of its clients on one connection."""
+MAX_PUMPED_BYTES = 4 << 20
+_CATCH_UP_BYTES = 64 << 10
+"""What one step through the history counts towards MAX_PUMPED_BYTES."""
 _logger = logging.getLogger(__name__)
 
 Answer = Callable[[bytes], None]
+Query = Callable[[], Any]
 
 
 class Backend(Protocol):
@@ -36,9 +42,7 @@ class Backend(Protocol):
 
     def write(self, request: Request, answer: Answer) -> None: ...
 
-    def read(
-        self, operation: Any, serializable: bool, backpressure: Backpressure, answer: Answer
-    ) -> None: ...
+    def read(self, operation: Any, serializable: bool, ready: Callable[[Query], None]) -> None: ...
 
     def keep_alive(self, lease_id: int, answer: Answer) -> None: ...
 
@@ -79,10 +83,12 @@ class Connection(FrameProtocol):
         self._ready: dict[int, None] = {}
         self._pumping = False
         self._backpressure = Backpressure(lambda: self.writable)
+        self._reads = SlicedReads(self._answer)
         self._exporting: Iterator[tuple[int, Any]] = iter(())
         self._methods: dict[str, Callable[..., None]] = {
             "write": self._write,
             "read": self._read,
+            "slice": self._slice,
             "watch": self._watch,
             "cancel": self._cancel,
             "progress": self._progress,
@@ -109,6 +115,8 @@ class Connection(FrameProtocol):
             watcher.close()
         self._watchers = {}
         self._backpressure.forget()
+        self._reads.close()
+        self._exporting = iter(())
 
     def received(self, message: Any) -> None:
         try:
@@ -135,7 +143,19 @@ class Connection(FrameProtocol):
         self._backend.write(request, self._answering(request_id))
 
     def _read(self, request_id: int, operation: Any, serializable: bool) -> None:
-        self._backend.read(operation, serializable, self._backpressure, self._answering(request_id))
+        def ready(query: Query) -> None:
+            if self.transport is not None:
+                self._backpressure.run(lambda: self._reads.run(request_id, query))
+
+        _check_numbers(request_id)
+        self._backend.read(operation, serializable, ready)
+
+    def _slice(self, request_id: int, *position: int) -> None:
+        read_id, number, offset = position
+        _check_numbers(*position)
+        self._backpressure.run(
+            lambda: self._answer(request_id, self._reads.slice(read_id, number, offset))
+        )
 
     def _keep_alive(self, request_id: int, lease_id: int) -> None:
         _check_numbers(lease_id)
@@ -145,7 +165,8 @@ class Connection(FrameProtocol):
         _check_numbers(lease_id)
         self._backend.time_to_live(lease_id, self._answering(request_id))
 
-    def _ping(self, request_id: int) -> None:
+    def _ping(self, request_id: int, *features: str) -> None:
+        self._reads.is_supported |= "slices" in features
         self._answer(request_id, wire.success(self._backend.ping()))
 
     def _member_list(self, request_id: int, linearizable: bool) -> None:
@@ -213,8 +234,9 @@ class Connection(FrameProtocol):
         self.report_progress()
         self._answer(request_id, wire.success(None))
 
-    def _cancel(self, request_id: int, watch_id: int) -> None:
-        self._forget(watch_id)
+    def _cancel(self, request_id: int, cancelled_id: int) -> None:
+        self._forget(cancelled_id)
+        self._reads.cancel(cancelled_id)
         self._answer(request_id, wire.success(None))
 
     # ---- watches
@@ -245,21 +267,37 @@ class Connection(FrameProtocol):
             asyncio.get_running_loop().call_soon(self._pump)
 
     def _pump(self) -> None:
-        """Each ready watch gives one batch in turn, while the client takes them."""
-        self._pumping = False
+        """Send one batch of each ready watch, up to a limit per turn. The others go first next."""
+        self._pumping, pumped_bytes = False, 0
         ready, self._ready = self._ready, {}
-        for watch_id in ready:
-            watcher = self._watchers.get(watch_id)
-            if watcher is None or not self.writable:
-                continue
-            try:
-                batch = watcher.take()
-            except errors.Compacted as error:
-                self._end(watch_id, error)
-                continue
-            if batch is not None:
-                self._send_answer(watch_id, self._backend.hub.packed(batch))
-                self._has_news(watch_id)
+        if not self.writable:
+            return
+        waiting = iter(ready)
+        for watch_id in waiting:
+            pumped_bytes += self._send_batch(watch_id)
+            if pumped_bytes >= MAX_PUMPED_BYTES:
+                break
+        if rest := dict.fromkeys(waiting):
+            self._ready = rest | self._ready
+            self._has_news(next(iter(rest)))
+
+    def _send_batch(self, watch_id: int) -> int:
+        """Return the cost in bytes."""
+        watcher = self._watchers.get(watch_id)
+        if watcher is None:
+            return 0
+        cost_bytes = _CATCH_UP_BYTES if watcher.is_catching_up else 0
+        try:
+            batch = watcher.take()
+        except errors.Compacted as error:
+            self._end(watch_id, error)
+            return 0
+        if batch is None:
+            return cost_bytes
+        packed = self._backend.hub.packed(batch)
+        self._send_answer(watch_id, packed)
+        self._has_news(watch_id)
+        return max(cost_bytes, len(packed))
 
     def _end(self, watch_id: int, error: StoreError) -> None:
         self._forget(watch_id)

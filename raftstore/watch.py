@@ -18,6 +18,8 @@ from raftstore.mvcc.txn import in_range
 from raftstore.types import Event, EventType, WatchBatch
 
 MAX_QUEUED_EVENTS = 4096
+MAX_QUEUED_BYTES = 16 << 20
+"""A queue shares its values with the store, but keeps them in memory after a compaction."""
 CATCH_UP_REVISIONS = 512
 """Revisions looked at in one `take`, so that a long catch-up does not hold up others."""
 
@@ -39,20 +41,28 @@ class Watcher:
         self._filters = filters
         self._hub, self._prev_kv, self._notify = hub, prev_kv, notify
         self._next_revision = next_revision
-        self._queue: deque[WatchBatch] = deque()
-        self._queued_events = 0
+        self._queue: deque[tuple[WatchBatch, int]] = deque()
+        self._queued_events = self._queued_bytes = 0
         self._synced = False
         self._announced = False
 
+    @property
+    def is_catching_up(self) -> bool:
+        return not self._queue and not self._synced and self._next_revision <= self._hub.revision
+
     def take(self) -> WatchBatch | None:
-        """The next batch, or None if there is nothing new. Raises Compacted."""
-        while not self._queue and not self._synced:
+        """Return the next batch, or None until `notify` is called. Raises Compacted."""
+        if not self._queue and not self._synced:
             batch = self._catch_up()
             if batch is not None:
                 return batch
+            if not self._synced:
+                self._notify()
+                return None
         if self._queue:
-            batch = self._queue.popleft()
+            batch, size_bytes = self._queue.popleft()
             self._queued_events -= len(batch.events)
+            self._queued_bytes -= size_bytes
             return batch
         return self.progress() if not self._announced else None
 
@@ -66,15 +76,16 @@ class Watcher:
     def close(self) -> None:
         self._hub.forget(self)
 
-    def offer(self, revision: int, events: Sequence[Event]) -> None:
+    def offer(self, revision: int, events: Sequence[Event], size_bytes: int) -> None:
         """Called by the hub for each revision with events of interest."""
         if not self._synced or revision < self._next_revision:
             return
-        if self._queued_events >= MAX_QUEUED_EVENTS:
+        if self._queued_events >= MAX_QUEUED_EVENTS or self._queued_bytes >= MAX_QUEUED_BYTES:
             self._synced = False
             self._next_revision = revision
             return
-        self._queue.append(self._batch(revision, events))
+        self._queue.append((self._batch(revision, events), size_bytes))
+        self._queued_bytes += size_bytes
         self._queued_events += len(events)
         self._next_revision = revision + 1
         self._notify()
@@ -149,10 +160,14 @@ class WatchHub:
             self._single.pop(watcher.key, None)
 
     def publish(self, revision: int, events: Sequence[Event]) -> None:
+        size_bytes = 0
         for watcher in self._ranges:
             wanted = [event for event in events if watcher.wants(event)]
             if wanted:
-                watcher.offer(revision, events if len(wanted) == len(events) else wanted)
+                size_bytes = size_bytes or sum(map(_size_bytes, events))
+                watcher.offer(
+                    revision, events if len(wanted) == len(events) else wanted, size_bytes
+                )
         if self._single:
             self._publish_single(revision, events)
 
@@ -161,7 +176,7 @@ class WatchHub:
             alone = (event,)
             for watcher in self._single.get(event.kv.key, ()):
                 if watcher.wants(event):
-                    watcher.offer(revision, alone)
+                    watcher.offer(revision, alone, _size_bytes(event))
 
     def batch(self, revision: int, events: Sequence[Event], prev_kv: bool) -> WatchBatch:
         """Watchers that want the very same events share a batch, so that it is packed once."""
@@ -182,3 +197,7 @@ class WatchHub:
         """Tell all watchers that the store was replaced."""
         for watcher in [*self._ranges, *(w for same in self._single.values() for w in same)]:
             watcher.reset()
+
+
+def _size_bytes(event: Event) -> int:
+    return len(event.kv.value) + (len(event.prev_kv.value) if event.prev_kv else 0)

@@ -58,6 +58,10 @@ class Kind(IntEnum):
     AUTH_STATE = 22
 
 
+SLICED = 2
+"""Replaces `true` in a response whose long lists are fetched separately: see `slices`."""
+
+
 def pack(value: Any) -> bytes:
     packed: bytes = msgpack.packb(value)
     return packed

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, closing, nullcontext
 from typing import Any, Protocol
 
 from google.protobuf.message import DecodeError
 
 from raftstore.errors import RequestTooLarge, StoreError
 from raftstore.gateway.core import Asker, Core
+from raftstore.gateway.large import LargeResponse
 from raftstore.gateway.status import MalformedMessage, status_of
 from raftstore.grpc_server.call import Call
 from raftstore.grpc_server.server import Method
@@ -52,24 +53,41 @@ class Calls:
             request = _parsed(request_type, message)
             if len(message) > MAX_REQUEST_BYTES:
                 raise RequestTooLarge(f"more than {MAX_REQUEST_BYTES} bytes")
+            if _requires_leader(call):
+                await self._core.check_leader()
             answer = await handler(request, await self._core.identify(call))
-            await call.answer(answer.SerializeToString())
+            if isinstance(answer, LargeResponse):
+                with closing(answer):
+                    await call.answer_in_parts(await answer.measure(), answer.parts())
+            else:
+                await call.answer(answer.SerializeToString())
 
         return _telling_errors(serve)
 
     def server_stream(self, request_type: Any, handler: ServerStream) -> Method:
         async def serve(call: Call) -> None:
             request = _parsed(request_type, await call.request())
-            await _answer_all(call, handler(request, await self._core.identify(call)))
+            await self._answer_all(call, handler(request, await self._core.identify(call)))
 
         return _telling_errors(serve)
 
     def stream(self, request_type: Any, handler: Stream) -> Method:
         async def serve(call: Call) -> None:
             asker = await self._core.identify(call)
-            await _answer_all(call, handler(_requests(request_type, call), asker))
+            await self._answer_all(call, handler(_requests(request_type, call), asker))
 
         return _telling_errors(serve)
+
+    async def _answer_all(self, call: Call, answers: Any) -> None:
+        leader = self._core.requiring_leader() if _requires_leader(call) else nullcontext()
+        async with aclosing(answers), leader:
+            async for answer in answers:
+                await call.answer(answer.SerializeToString())
+
+
+def _requires_leader(call: Call) -> bool:
+    """Check for the metadata that etcd's `WithRequireLeader` sets."""
+    return call.headers.get(b"hasleader") == b"true"
 
 
 def _telling_errors(serve: Method) -> Method:
@@ -82,12 +100,6 @@ def _telling_errors(serve: Method) -> Method:
             raise CallFailed(*status_of(error)) from error
 
     return told
-
-
-async def _answer_all(call: Call, answers: Any) -> None:
-    async with aclosing(answers):
-        async for answer in answers:
-            await call.answer(answer.SerializeToString())
 
 
 async def _requests(request_type: Any, call: Call) -> AsyncIterator[Any]:

@@ -56,7 +56,10 @@ class Cluster:
         return self._answer((await self._core.store.member_promote(request.ID)).members)
 
     async def known(self, request: Any, asker: Asker) -> Any:
-        return self._answer((await self._core.store.member_list()).members)
+        if request.linearizable:
+            return self._answer((await self._core.store.member_list()).members)
+        known = await self._core.from_leader_or_local(lambda each: each.member_list())
+        return self._answer(known.members)
 
     def _answer(self, members: Sequence[Member]) -> Any:
         return pb.MembersResponse(

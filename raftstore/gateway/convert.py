@@ -23,7 +23,7 @@ from raftstore.types import (
 )
 
 MAX_TXN_OPERATIONS = 128
-"""Per list of a transaction: the default of etcd's `--max-txn-ops`."""
+"""The default of etcd's `--max-txn-ops`. A nested transaction gets what its parent leaves."""
 SORT_ORDERS = ("", "ascend", "descend")
 SORT_TARGETS = ("key", "version", "create", "mod", "value")
 COMPARE_RESULTS = ("=", ">", "<", "!=")
@@ -41,7 +41,8 @@ COMPARE_TARGETS = {
 
 def range_of(request: Any) -> Range:
     """Raises InvalidSortOption."""
-    if request.sort_order >= len(SORT_ORDERS) or request.sort_target >= len(SORT_TARGETS):
+    order, target = request.sort_order, request.sort_target
+    if not (0 <= order < len(SORT_ORDERS) and 0 <= target < len(SORT_TARGETS)):
         raise InvalidSortOption("no such order or target")
     return Range(
         request.key,
@@ -50,8 +51,8 @@ def range_of(request: Any) -> Range:
         max(0, request.limit),
         request.keys_only,
         request.count_only,
-        SORT_TARGETS[request.sort_target],  # type: ignore[arg-type]
-        SORT_ORDERS[request.sort_order],  # type: ignore[arg-type]
+        SORT_TARGETS[target],  # type: ignore[arg-type]
+        SORT_ORDERS[order],  # type: ignore[arg-type]
         request.min_mod_revision,
         request.max_mod_revision,
         request.min_create_revision,
@@ -74,35 +75,35 @@ def delete_of(request: Any) -> Delete:
     return Delete(request.key, request.range_end, request.prev_kv)
 
 
-def txn_of(request: Any) -> Txn:
+def txn_of(request: Any, limit: int = MAX_TXN_OPERATIONS) -> Txn:
     """Raises TooManyOperations, InvalidRequest."""
-    if max(map(len, (request.compare, request.success, request.failure))) > MAX_TXN_OPERATIONS:
-        raise TooManyOperations(f"more than {MAX_TXN_OPERATIONS} in one list")
+    limit -= max(map(len, (request.compare, request.success, request.failure)))
+    if limit < 0:
+        raise TooManyOperations(f"more than {MAX_TXN_OPERATIONS} operations")
     return Txn(
         [*map(_compare_of, request.compare)],
-        [*map(_op_of, request.success)],
-        [*map(_op_of, request.failure)],
+        [_op_of(op, limit) for op in request.success],
+        [_op_of(op, limit) for op in request.failure],
     )
 
 
-def _op_of(request: Any) -> Op:
-    kind = request.WhichOneof("request")
-    if kind not in _OPS:
-        raise KeyNotFound("an operation of the transaction is empty")
-    op: Op = _OPS[kind](getattr(request, kind))
-    return op
-
-
-_OPS: dict[str, Any] = {
-    "request_range": range_of,
-    "request_put": put_of,
-    "request_delete_range": delete_of,
-    "request_txn": txn_of,
-}
+def _op_of(request: Any, limit: int) -> Op:
+    match request.WhichOneof("request"):
+        case "request_range":
+            # Only outside a transaction does etcd read a negative revision as the newest.
+            nested = request.request_range
+            return range_of(nested)._replace(revision=nested.revision)
+        case "request_put":
+            return put_of(request.request_put)
+        case "request_delete_range":
+            return delete_of(request.request_delete_range)
+        case "request_txn":
+            return txn_of(request.request_txn, limit)
+    raise KeyNotFound("an operation of the transaction is empty")
 
 
 def _compare_of(request: Any) -> Compare:
-    if request.target not in COMPARE_TARGETS or request.result >= len(COMPARE_RESULTS):
+    if request.target not in COMPARE_TARGETS or not 0 <= request.result < len(COMPARE_RESULTS):
         raise InvalidRequest("unknown comparison")
     target, field = COMPARE_TARGETS[request.target]
     op: Any = COMPARE_RESULTS[request.result]

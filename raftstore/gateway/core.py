@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 from actors.seams import Seams
+from actors.tasks import wait_for
 from raftstore import passwords, tokens, wire
 from raftstore.client import StoreClient
+from raftstore.connection import SlicedResult, whole
 from raftstore.endpoint import MemberClient
 from raftstore.errors import (
     AuthFailed,
     AuthNotEnabled,
     InvalidAuthToken,
+    NoLeader,
     PermissionDenied,
+    Unavailable,
     UserNotFound,
 )
 from raftstore.gateway import protocol_pb2 as pb
+from raftstore.gateway.large import LargeResponse
 from raftstore.grpc_server.call import Call
 from raftstore.identity import Organizations, common_name, is_allowed
 from raftstore.mvcc import txn
@@ -28,9 +34,13 @@ from raftstore.wire import Kind
 LATEST_VERSION = "3.4.31"
 """The version of etcd whose protocol this is; clients decide by it what they may ask. From this
 one on kube-apiserver relies on progress that is told on request."""
-
-
+LEADER_TIMEOUT_S = 2.0
+"""How long a request that the local member can also serve waits for the leader."""
+LEADERLESS_S = 2.0
+"""After this time without a leader, streams that require one are closed."""
 BY_CERTIFICATE = -1
+_TOKEN = (Kind.AUTH_STATE, "token", "")
+T = TypeVar("T")
 
 
 class Asker(NamedTuple):
@@ -66,19 +76,35 @@ class Core:
         self._auth = AuthKey()
         self._revision = 0
         self._term = 0
+        self.has_leader = False
+        """Whether the local member knew a leader when it was last asked."""
+        self._leader_seen_s = seams.clock.now()
+        self._requiring_leader: set[asyncio.Timeout] = set()
 
     # ---- operations
 
     async def execute(self, asker: Asker, op: Op, serializable: bool = False) -> Any:
-        """The result of an operation; serializable reads are those of the local member."""
+        """Return the result of an operation. The local member serves serializable reads."""
+        return wire.decode_result(op, await whole(await self._send(asker, op, serializable)))
+
+    async def respond(
+        self, asker: Asker, op: Op, encode: Callable[[Any], Any], serializable: bool = False
+    ) -> Any:
+        """Execute an operation. Return its protobuf response, or a LargeResponse."""
+        answer = await self._send(asker, op, serializable)
+        if isinstance(answer, SlicedResult):
+            head = wire.decode_result(op, answer.head)
+            return LargeResponse(answer, head, self.header(head.revision))
+        result = wire.decode_result(op, answer)
+        response = encode(result)
+        response.header.CopyFrom(self.header(result.revision))
+        return response
+
+    def _send(self, asker: Asker, op: Op, serializable: bool) -> Awaitable[Any]:
         operation = asker.wrap(wire.encode_op(op))
         if not isinstance(op, Range) and not (isinstance(op, Txn) and txn.is_read_only(op)):
-            answer = await self.store.command(operation)
-        elif serializable:
-            answer = await self.local.query(operation)
-        else:
-            answer = await self.store.query(operation)
-        return wire.decode_result(op, answer)
+            return self.store.command(operation)
+        return self.local.read(operation) if serializable else self.store.read(operation)
 
     async def command(self, asker: Asker, *operation: Any) -> Any:
         return await self.store.command(asker.wrap(operation))
@@ -87,8 +113,46 @@ class Core:
         return await self.store.query(asker.wrap(operation))
 
     async def check_administrator(self, asker: Asker) -> None:
-        """Raises PermissionDenied for all others, once authentication is required."""
-        await self.query(asker, Kind.AUTH_STATE, "users", "")
+        """Raise PermissionDenied unless the user is root or authentication is disabled."""
+        operation = asker.wrap([Kind.AUTH_STATE, "users", ""])
+        await self.from_leader_or_local(lambda member: member.query(operation))
+
+    async def from_leader_or_local(
+        self, request: Callable[[StoreClient | MemberClient], Awaitable[T]]
+    ) -> T:
+        """Ask the leader, or the local member if there is no quorum."""
+        if self.has_leader:
+            with contextlib.suppress(TimeoutError, Unavailable):
+                return await wait_for(request(self.store), LEADER_TIMEOUT_S)
+        return await request(self.local)
+
+    async def check_leader(self) -> None:
+        if not self.has_leader and not (await self.status()).leader:
+            raise NoLeader("this member knows no leader")
+
+    @contextlib.asynccontextmanager
+    async def requiring_leader(self) -> AsyncIterator[None]:
+        """Raise NoLeader if the local member has no leader now, or loses it during the body."""
+        await self.check_leader()
+        scope = asyncio.timeout(None)
+        try:
+            async with scope:
+                self._requiring_leader.add(scope)
+                yield
+        except TimeoutError:
+            if not scope.expired():
+                raise
+            raise NoLeader("this member has lost its leader") from None
+        finally:
+            self._requiring_leader.discard(scope)
+
+    def _set_has_leader(self, has_leader: bool) -> None:
+        self.has_leader, now_s = has_leader, self.seams.clock.now()
+        if has_leader:
+            self._leader_seen_s = now_s
+        elif now_s - self._leader_seen_s > LEADERLESS_S:
+            while self._requiring_leader:
+                self._requiring_leader.pop().reschedule(0.0)
 
     # ---- headers
 
@@ -110,11 +174,14 @@ class Core:
 
     async def status(self) -> MemberStatus:
         """Of the local member. Raises Unavailable."""
-        status = await self.local.status()
+        try:
+            status = await self.local.status()
+            self._cluster_id = self._cluster_id or (await self.local.member_list()).cluster_id
+        except Unavailable:
+            self._set_has_leader(False)
+            raise
+        self._set_has_leader(bool(status.leader))
         self._member_id = status.member_id
-        if not self._cluster_id:
-            members = await self.store.member_list(linearizable=False)
-            self._cluster_id = members.cluster_id
         self._revision = max(self._revision, status.revision)
         self._term = max(self._term, status.term)
         return status
@@ -139,7 +206,7 @@ class Core:
         try:
             token = self._verify(text)
         except InvalidAuthToken:
-            self._auth = AuthKey(*await self.store.query([Kind.AUTH_STATE, "token", ""]))
+            self._auth = AuthKey(*await self.from_leader_or_local(lambda each: each.query(_TOKEN)))
             if not self._auth.enabled:
                 return Asker()
             token = self._verify(text)

@@ -30,26 +30,18 @@ class Keys:
 
     async def range(self, request: Any, asker: Asker) -> Any:
         op = convert.range_of(request)
-        result = await self._core.execute(asker, op, request.serializable)
-        return self._with_header(convert.range_response(result), result)
+        return await self._core.respond(asker, op, convert.range_response, request.serializable)
 
     async def put(self, request: Any, asker: Asker) -> Any:
-        result = await self._core.execute(asker, convert.put_of(request))
-        return self._with_header(convert.put_response(result), result)
+        return await self._core.respond(asker, convert.put_of(request), convert.put_response)
 
     async def delete(self, request: Any, asker: Asker) -> Any:
-        result = await self._core.execute(asker, convert.delete_of(request))
-        return self._with_header(convert.delete_response(result), result)
+        return await self._core.respond(asker, convert.delete_of(request), convert.delete_response)
 
     async def txn(self, request: Any, asker: Asker) -> Any:
-        result = await self._core.execute(asker, convert.txn_of(request))
-        return self._with_header(convert.txn_response(result), result)
+        return await self._core.respond(asker, convert.txn_of(request), convert.txn_response)
 
     async def compact(self, request: Any, asker: Asker) -> Any:
         """What is compacted is gone at once, so `physical` makes no difference."""
         revision = await self._core.command(asker, Kind.COMPACT, request.revision)
         return pb.HeaderOnly(header=self._core.header(revision))
-
-    def _with_header(self, response: Any, result: Any) -> Any:
-        response.header.CopyFrom(self._core.header(result.revision))
-        return response

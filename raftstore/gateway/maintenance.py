@@ -75,6 +75,7 @@ class Maintenance:
         )
 
     async def status(self, request: Any, asker: Asker) -> Any:
+        await self._core.local.query(asker.wrap([Kind.AUTH_STATE, "users", ""]))  # Needs root.
         status = await self._core.status()
         return pb.StatusResponse(
             header=self._core.header(status.revision),

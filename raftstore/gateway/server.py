@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import tempfile
 from http import HTTPStatus
 from typing import Any
@@ -46,7 +47,6 @@ class Gateway:
         self._timer: TimerHandle | None = None
         self._tasks = Tasks()
         self._asking: asyncio.Task[None] | None = None
-        self._reachable = False
 
     @property
     def address(self) -> str | None:
@@ -82,17 +82,15 @@ class Gateway:
         """Headers tell the term and revision that the local member knows."""
         if self._asking is None or self._asking.done():
             self._asking = self._tasks.run("status", self._ask_status())
-        delay_s = STATUS_S if self._reachable else SEARCH_S
+        delay_s = STATUS_S if self._core.has_leader else SEARCH_S
         self._timer = self._seams.clock.call_later(delay_s, self._keep_status)
 
     async def _ask_status(self) -> None:
-        try:
-            self._reachable = bool((await self._core.status()).leader)
-        except Unavailable:
-            self._reachable = False
+        with contextlib.suppress(Unavailable):
+            await self._core.status()
 
     def _tell_health(self) -> tuple[HTTPStatus, str]:
-        if self._reachable:
+        if self._core.has_leader:
             return HTTPStatus.OK, '{"health":"true"}'
         return HTTPStatus.SERVICE_UNAVAILABLE, '{"health":"false"}'
 
@@ -107,7 +105,7 @@ class Gateway:
 
     async def health(self) -> Health:
         """Ready: the member that it stands for answers, and knows a leader."""
-        ready = self._reachable and self._address is not None
+        ready = self._address is not None and self._core.has_leader
         return Health(
             ready, "serving" if ready else "its member does not answer, or knows no leader"
         )

@@ -18,6 +18,10 @@ _TABLE: dict[type[StoreError], tuple[StatusCode, str]] = {
     errors.DuplicateKey: (StatusCode.INVALID_ARGUMENT, "duplicate key given in txn request"),
     errors.InvalidSortOption: (StatusCode.INVALID_ARGUMENT, "invalid sort option"),
     errors.Compacted: (StatusCode.OUT_OF_RANGE, "mvcc: required revision has been compacted"),
+    errors.NegativeRevision: (
+        StatusCode.OUT_OF_RANGE,
+        "mvcc: required revision has been compacted",
+    ),
     errors.FutureRevision: (
         StatusCode.OUT_OF_RANGE,
         "mvcc: required revision is a future revision",
@@ -77,6 +81,7 @@ _TABLE: dict[type[StoreError], tuple[StatusCode, str]] = {
     errors.AuthNotEnabled: (StatusCode.FAILED_PRECONDITION, "authentication is not enabled"),
     errors.InvalidAuthToken: (StatusCode.UNAUTHENTICATED, "invalid auth token"),
     errors.InvalidAuthManagement: (StatusCode.INVALID_ARGUMENT, "invalid auth management"),
+    errors.NoLeader: (StatusCode.UNAVAILABLE, "no leader"),
     errors.UnknownOutcome: (StatusCode.UNAVAILABLE, "request timed out"),
     errors.Unavailable: (StatusCode.UNAVAILABLE, "request timed out"),
     errors.SessionExpired: (StatusCode.UNAVAILABLE, "request timed out"),

@@ -55,6 +55,7 @@ class Users:
         return await self._change(asker, "disable")
 
     async def status(self, request: Any, asker: Asker) -> Any:
+        await self._core.check_administrator(asker)
         enabled, revision = await self._ask(asker, "status")
         return pb.AuthStatusResponse(
             header=self._core.header(), enabled=enabled, authRevision=revision

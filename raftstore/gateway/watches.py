@@ -8,21 +8,24 @@ has told all up to the revision that was current when it was asked.
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Any
 
-from actors.tasks import Tasks, end
+from actors.tasks import Tasks, end, wait_for
 from raftstore.errors import AuthError, Compacted, InvalidRequest, StoreError
 from raftstore.gateway import convert
 from raftstore.gateway import protocol_pb2 as pb
 from raftstore.gateway.calls import MAX_REQUEST_BYTES, Calls
 from raftstore.gateway.core import Asker, Core
 from raftstore.gateway.status import status_of
+from raftstore.grpc_server.status import CallFailed
 from raftstore.types import ALL_FROM, EventType, Range, WatchBatch
 
-MAX_QUEUED_RESPONSES = 100
-MAX_WATCHES = 10_000
+MAX_QUEUED_BYTES = 256 << 10
+MAX_WATCHES = 100_000
+PROGRESS_RETRY_S = 0.5
 NO_WATCH = -1
 FILTERS: dict[int, EventType] = {0: "put", 1: "delete"}
 
@@ -38,17 +41,46 @@ class Watches:
 
     async def watch(self, requests: AsyncIterator[Any], asker: Asker) -> AsyncIterator[Any]:
         stream = _Stream(self._core, asker)
-        reading = stream.reading = stream.tasks.run(
-            "etcd requests", stream.read(requests), expected=Exception
-        )
+        stream.spawn(stream.read(requests))
         try:
-            while (response := await stream.responses.get()) is not None:
-                yield response
-            if stream.failure is not None:
-                raise stream.failure
-            await reading
+            while True:
+                yield await stream.responses.get()
         finally:
             await stream.tasks.stop()
+
+
+class _Responses:
+    """A queue that is bounded in bytes. `get` raises the stream's failure after the last one."""
+
+    def __init__(self) -> None:
+        self._queue: deque[tuple[Any, int]] = deque()
+        self._size_bytes = 0
+        self._failure: BaseException | None = None
+        self._has_news, self._has_room = asyncio.Event(), asyncio.Event()
+
+    async def put(self, response: Any) -> None:
+        while self._size_bytes >= MAX_QUEUED_BYTES:
+            self._has_room.clear()
+            await self._has_room.wait()
+        size_bytes = response.ByteSize() + 500  # The constant covers the Python objects.
+        self._queue.append((response, size_bytes))
+        self._size_bytes += size_bytes
+        self._has_news.set()
+
+    def fail(self, error: BaseException) -> None:
+        self._failure = self._failure or error
+        self._has_news.set()
+
+    async def get(self) -> Any:
+        while not self._queue:
+            if self._failure is not None:
+                raise self._failure
+            self._has_news.clear()
+            await self._has_news.wait()
+        response, size_bytes = self._queue.popleft()
+        self._size_bytes -= size_bytes
+        self._has_room.set()
+        return response
 
 
 class _Stream:
@@ -56,7 +88,7 @@ class _Stream:
 
     def __init__(self, core: Core, asker: Asker) -> None:
         self._core, self._asker = core, asker
-        self.responses: asyncio.Queue[Any] = asyncio.Queue(MAX_QUEUED_RESPONSES)
+        self.responses = _Responses()
         self._watches: dict[int, _Watch] = {}
         self.tasks = Tasks()
         self._next_id = 0
@@ -64,22 +96,21 @@ class _Stream:
         self._revision = 0
         self.turn = asyncio.Lock()
         """Whoever tells of changes or progress holds it, so that revisions never go back."""
-        self.failure: BaseException | None = None
-        self.reading: asyncio.Task[None]
+        self._progress_requests = 0
 
     async def read(self, requests: AsyncIterator[Any]) -> None:
-        """Carry out requests until the client sends no more; None then ends the responses."""
-        try:
-            async for request in requests:
-                kind = request.WhichOneof("request_union")
-                if kind == "create_request":
-                    await self._create(request.create_request)
-                elif kind == "cancel_request":
-                    await self._cancel(request.cancel_request.watch_id)
-                elif kind == "progress_request":
-                    self._spawn(self._report_progress())
-        finally:
-            await self.responses.put(None)
+        """Execute requests. The watches continue after the client has half-closed the stream."""
+        async for request in requests:
+            kind = request.WhichOneof("request_union")
+            if kind == "create_request":
+                await self._create(request.create_request)
+            elif kind == "cancel_request":
+                await self._cancel(request.cancel_request.watch_id)
+            elif kind == "progress_request":
+                self._progress_requests += 1
+                if self._progress_requests == 1:
+                    self.spawn(self._serve_progress_requests())
+                await asyncio.sleep(0)  # A flood of requests must not block other clients.
 
     # ---- requests
 
@@ -87,6 +118,8 @@ class _Stream:
         """Answered at once: the watch stands before the client learns that it does."""
         key, end = request.key or b"\0", request.range_end
         try:
+            if request.start_revision < 0:
+                raise InvalidRequest(status_of(Compacted(0))[1])
             if end and end != ALL_FROM and key >= end:
                 raise InvalidRequest("mvcc: watcher range is empty")
             watch_id = self._new_id(request.watch_id)
@@ -97,7 +130,7 @@ class _Stream:
             await self._refuse(NO_WATCH, error)
         else:
             self._watches[watch_id] = watch = _Watch(self, watch_id, request, key, end)
-            watch.task = self._spawn(watch.run(self._core))
+            watch.task = self.spawn(watch.run(self._core))
             await watch.created.wait()
 
     def _new_id(self, wanted: int) -> int:
@@ -126,30 +159,44 @@ class _Stream:
             await end(watch.task)
             await self.send(watch_id, canceled=True)
 
-    async def _report_progress(self) -> None:
-        """As soon as all watches have sent everything up to now."""
-        now = (await self._core.store.range(b"\0", count_only=True)).revision
-        await self._core.store.request_progress()
-        while True:
-            async with self.turn:
-                reached = min((watch.revision for watch in self._watches.values()), default=now)
-                if reached >= now:
-                    newest = max(now, min(reached, self._revision))
-                    return await self.send(NO_WATCH, revision=newest)
-                self._told.clear()
+    async def _serve_progress_requests(self) -> None:
+        """Respond to all waiting requests with one round through the store."""
+        while count := self._progress_requests:
+            now = (await self._core.store.range(b"\0", count_only=True)).revision
+            while not await self._report_progress(now, count):
+                await self._core.store.request_progress()
+                await self._core.local.request_progress()
+                with suppress(TimeoutError):
+                    await wait_for(self._until_reached(now), PROGRESS_RETRY_S)
+            self._progress_requests -= count
+
+    def _reached(self, default: int) -> int:
+        return min((watch.revision for watch in self._watches.values()), default=default)
+
+    async def _until_reached(self, revision: int) -> None:
+        while self._reached(revision) < revision:
+            self._told.clear()
             await self._told.wait()
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = self.tasks.run("etcd watch", work, expected=StoreError)
+    async def _report_progress(self, now: int, count: int) -> bool:
+        """Send the responses if every watch has sent all events up to revision `now`."""
+        async with self.turn:
+            reached = self._reached(now)
+            if reached >= now:
+                for _ in range(count):
+                    await self.send(NO_WATCH, revision=max(now, min(reached, self._revision)))
+                    await asyncio.sleep(0)
+            return reached >= now
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = self.tasks.run("etcd watch", work, expected=(StoreError, CallFailed))
         task.add_done_callback(self._check)
         return task
 
     def _check(self, task: asyncio.Task[None]) -> None:
-        """An unexpected exception ends the stream, so that the client learns of it."""
-        error = None if task.cancelled() else task.exception()
-        if error is not None and self.failure is None:
-            self.failure = error
-            self.reading.cancel()
+        """Close the stream after an exception, so that the client learns of it."""
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self.responses.fail(error)
 
     # ---- responses
 
@@ -191,9 +238,10 @@ class _Watch:
         batches = core.store.watch(
             self._key,
             self._end,
-            start_revision=max(0, request.start_revision),
+            start_revision=request.start_revision,
             prev_kv=request.prev_kv,
             filters=filters,
+            fallback=core.local,
         )
         try:
             if request.start_revision > 0:
@@ -205,6 +253,9 @@ class _Watch:
         except Compacted as error:
             await self._tell_created(0)
             await self._stream.send_compacted(self._id, error.compact_revision)
+        except InvalidRequest as error:  # The member has too many watches.
+            await self._tell_created(0)
+            await self._stream.send(self._id, canceled=True, cancel_reason=str(error))
         finally:
             self.created.set()
             self._stream.ended(self._id)

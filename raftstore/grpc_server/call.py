@@ -17,6 +17,7 @@ from raftstore.grpc_server.status import CallFailed, StatusCode
 from raftstore.grpc_server.stream import WINDOW_BYTES, Stream
 
 MAX_TEXT = 1000
+MAX_RESPONSE_BYTES = (1 << 31) - 1
 _PLAIN = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
 _HEAD = {":status": "200", "content-type": "application/grpc"}
 _OPENED = block(_HEAD)
@@ -61,10 +62,23 @@ class Call(Stream):
 
     async def answer(self, message: bytes) -> None:
         """Returns once the client has taken it."""
+        await self._send_part(framed(message))
+
+    async def answer_in_parts(self, size_bytes: int, parts: AsyncIterator[bytes]) -> None:
+        """Send one message of this size. Each part is produced after the client took the last."""
+        if size_bytes > MAX_RESPONSE_BYTES:
+            sizes = f"{size_bytes} vs. {MAX_RESPONSE_BYTES}"
+            text = f"grpc: trying to send message larger than max ({sizes})"
+            raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, text)
+        await self._send_part(b"\0" + size_bytes.to_bytes(4))
+        async for part in parts:
+            await self._send_part(part)
+
+    async def _send_part(self, data: bytes) -> None:
         if not self._opened:
             self._opened = True
             self.open(_OPENED)
-        self.send(framed(message))
+        self.send(data)
         while self.unsent:
             await _next(self._room)
 

@@ -77,6 +77,7 @@ class Server:
             call.close(StatusCode.UNKNOWN, "the server failed; its log says why")
             raise
         finally:
+            call.task = None  # A cancelled task's traceback refers to the call: avoid the cycle.
             if self._tasks.running == 1:
                 self._idle.set()
 

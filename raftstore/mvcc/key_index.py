@@ -73,6 +73,18 @@ class KeyIndex:
             if found is not None:
                 yield found
 
+    def known(self, key: bytes, range_end: bytes, limit: int) -> list[bytes]:
+        """Return the first keys of the range that have any kept version."""
+        return [*islice(self._known(key, range_end), limit)]
+
+    def has_more_than(self, limit: int, key: bytes, range_end: bytes) -> bool:
+        """Check in O(log n) whether more than `limit` keys of the range have a kept version."""
+        known = self._histories
+        if not range_end or len(known) <= limit:
+            return False
+        end = len(known) if range_end == ALL_FROM else known.bisect_left(range_end)
+        return bool(end - known.bisect_left(key) > limit)
+
     def version_at(self, key: bytes, revision: int) -> KeyValue | None:
         """The version of `key` that was current at `revision`, as far as it is kept."""
         history = self._histories.get(key)

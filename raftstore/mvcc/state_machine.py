@@ -57,6 +57,7 @@ class Machine:
         self.alarms = Alarms()
         self.auth = Auth()
         self.on_lease: Callable[[int, bool], None] = lambda lease_id, exists: None
+        self.on_compaction: Callable[[], None] = lambda: None
         self._on_revision = on_revision
         self._executors: dict[int, Callable[..., Any]] = {
             Kind.PUT: self._write,
@@ -170,6 +171,7 @@ class Machine:
 
     def _compact(self, operation: Sequence[Any]) -> int:
         self.store.compact(operation[1])
+        self.on_compaction()
         return self.store.revision
 
     def _grant(self, operation: Sequence[Any]) -> list[int]:
@@ -213,11 +215,20 @@ class Machine:
         self.on_lease(lease_id, False)
         return self.store.revision
 
-    def query(self, operation: Sequence[Any]) -> Any:
-        """Answer a question from the state as it is. Raises StoreError."""
+    def query(self, operation: Sequence[Any], *, in_steps: bool = False) -> Any:
+        """Return the result of a read of the current state. Raises StoreError.
+
+        With `in_steps`, a long range returns the generator of `MvccStore.scan` instead.
+        """
         if operation[0] == Kind.AS_USER:
             operation = self._permitted(operation)
-        self.alarms.check(operation)
+        if operation[0] not in (Kind.ALARMS, Kind.AUTH_STATE):  # These are needed to disarm.
+            self.alarms.check(operation)
+        if in_steps and operation[0] == Kind.RANGE:
+            request = wire.decode_op(operation)
+            assert isinstance(request, Range)
+            txn.check_one(request)
+            return (self.store.scan if self.store.is_long(request) else self.store.range)(request)
         return self._questions[operation[0]](operation)
 
     def _read_wire(self, operation: Sequence[Any]) -> Any:

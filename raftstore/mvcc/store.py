@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import islice
 
-from raftstore.errors import Compacted, FutureRevision, InvalidRequest
+from raftstore.errors import Compacted, FutureRevision, NegativeRevision
 from raftstore.mvcc import selection
 from raftstore.mvcc.history import History, Records
 from raftstore.mvcc.key_index import KeyIndex
@@ -13,6 +13,8 @@ from raftstore.types import Event, KeyValue, Range, RangeResult
 
 FIRST_REVISION = 1
 """The revision of an empty store (as in etcd): the first write is revision 2."""
+SCAN_KEYS = 5000
+"""The keys that one step of `scan` reads: a few milliseconds of work."""
 
 
 class MvccStore:
@@ -43,9 +45,48 @@ class MvccStore:
             return self._range_now(request)
         return self._range_then(request)
 
+    def is_long(self, request: Range) -> bool:
+        """Check whether `range` would visit so many keys that `scan` should be used."""
+        is_current = request.revision in (0, self.revision)
+        is_cut = 0 < request.limit <= SCAN_KEYS and not selection.needs_all(request)
+        if is_current and (request.count_only or is_cut):
+            return False
+        return self.keys.has_more_than(SCAN_KEYS, request.key, request.range_end)
+
+    def scan(self, request: Range) -> Generator[None, None, RangeResult]:
+        """Compute `range` as of the first step, and yield between steps while writes continue.
+
+        A read of the current revision starts again if that revision is compacted meanwhile.
+        Raises Compacted, FutureRevision.
+        """
+        needs_all = selection.needs_all(request)
+        limit = None if needs_all or not request.limit else request.limit
+        strips_values = request.keys_only and request.sort_target != "value"
+        now, start, count = self.revision, request.key, 0
+        kvs: list[KeyValue] = []
+        while True:
+            if not request.revision and now < self.compacted_revision:
+                now, start, count, kvs = self.revision, request.key, 0, []
+            revision = request.revision or now
+            self.check_readable(revision)
+            keys = self.keys.known(start, request.range_end, SCAN_KEYS)
+            found = [kv for key in keys if (kv := self.keys.version_at(key, revision))]
+            count += len(found)
+            if not request.count_only:
+                found = found if limit is None else found[: limit - len(kvs)]
+                kvs += [kv._replace(value=b"") for kv in found] if strips_values else found
+            if len(keys) < SCAN_KEYS:
+                break
+            start = keys[-1] + b"\0"
+            yield
+        if request.count_only:
+            return RangeResult(now, [], False, count)
+        rest = request._replace(keys_only=request.keys_only and not strips_values)
+        return self._result(rest, kvs, count)._replace(revision=now)
+
     def check_readable(self, revision: int) -> None:
         if revision < 0:
-            raise InvalidRequest("revision must not be negative")
+            raise NegativeRevision("revision must not be negative")
         if revision > self.revision:
             raise FutureRevision(self.revision)
         if 0 < revision < self.compacted_revision:

@@ -15,7 +15,7 @@ def _no_read_index(original: Any) -> Any:
 
 
 def _local_reads(original: Any) -> Any:
-    return lambda self, operation, serializable, answer: original(self, operation, True, answer)
+    return lambda self, operation, serializable, ready: original(self, operation, True, ready)
 
 
 def _hasty_reads(original: Any) -> Any:

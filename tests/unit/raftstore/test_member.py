@@ -16,11 +16,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from patience import Limit, seconds, within
+from patience import Limit, comes_true, seconds, within
 
 from actors.seams import Seams, system_seams
 from actors.seams.disk import File, SystemDisk
 from actors.tasks import alongside
+from raftstore import slices, wire
 from raftstore.client import StoreClient
 from raftstore.errors import (
     Compacted,
@@ -32,9 +33,10 @@ from raftstore.errors import (
     UnknownOutcome,
 )
 from raftstore.member import Member
+from raftstore.mvcc import store as mvcc_store
 from raftstore.state import ReplicatedState
 from raftstore.testing import MemoryStore
-from raftstore.types import ALL_FROM, Compare, HashKv, Put, Range
+from raftstore.types import ALL_FROM, Compare, HashKv, Put, Range, Txn
 
 
 class LocalStore:
@@ -493,3 +495,89 @@ def test_a_member_compacts_by_itself(tmp_path: pathlib.Path) -> None:
                 await asyncio.sleep(0.02)
 
     run(tmp_path, 1, scenario, compaction={"mode": "periodic", "retention": 0.2})
+
+
+def test_large_reads_arrive_in_slices_and_are_freed_when_finished_or_abandoned(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(slices, "SLICE_BYTES", 3000)
+    monkeypatch.setattr(mvcc_store, "SCAN_KEYS", 7)
+    everything = Range(b"k", b"l")
+    nested = Txn([], [Range(b"k00"), everything, Txn([], [everything._replace(limit=30)])])
+
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        await client.txn([], [Put(b"k%02d" % number, b"x" * 500) for number in range(50)])
+        machine = store.members["m0"]._state.machine
+        for op in (everything, nested):
+            assert await client.execute(op) == machine.read(op)
+            sliced = await client.read(wire.encode_op(op))
+            await client.put(b"k49", b"written during the read")
+            assert len(await anext(sliced.slices(next(iter(sliced.paths))))) == 5
+            sliced.close()
+        for turns in range(30):
+            async with alongside(client.execute(everything)):
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+        await client.range(b"k")
+        [served] = store.members["m0"]._connections
+        reads = served._reads
+        await comes_true(lambda: not (reads._kept or reads._scans or served._pending))
+
+        reads.is_supported = False  # As for a client of an earlier release.
+        assert len((await client.read(wire.encode_op(everything)))[1]) == 50
+
+    run(tmp_path, 1, scenario)
+
+
+def test_a_stalled_watcher_holds_a_bounded_queue_and_misses_nothing(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftstore.connection.MAX_QUEUED_BYTES", 5000)
+
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        batches = client.watch(b"k")
+        start = (await anext(batches)).revision
+        for _ in range(40):
+            await client.put(b"k", b"x" * 1000)
+        [served] = store.members["m0"]._connections
+        assert not served._watchers
+        revisions = [(await anext(batches)).revision for _ in range(40)]
+        assert revisions == list(range(start + 1, start + 41))
+        await batches.aclose()
+
+    run(tmp_path, 1, scenario)
+
+
+def test_an_idle_watch_survives_a_compaction_to_the_head_and_a_new_leader(
+    tmp_path: pathlib.Path,
+) -> None:
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        batches = client.watch(b"idle")
+        await anext(batches)
+        for _ in range(3):
+            head = (await client.put(b"other", b"")).revision
+        await client.compact(head)
+        await store.stop(store.leader())
+        await client.put(b"idle", b"at last")
+        while not (batch := await anext(batches)).events:
+            pass
+        assert batch.events[0].kv.value == b"at last"
+        await batches.aclose()
+
+    run(tmp_path, 3, scenario, watch_progress_s=600.0)
+
+
+def test_the_write_that_would_cross_the_quota_is_rejected_and_alarms_can_be_disarmed(
+    tmp_path: pathlib.Path,
+) -> None:
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        with pytest.raises(NoSpace):
+            await client.put(b"k", b"x" * 20_000)
+        await client.alarm_raise(1, "corrupt")
+        alarms = await client.alarm_list()
+        assert {alarm.kind for alarm in alarms} == {"nospace", "corrupt"}
+        for alarm in alarms:
+            await client.alarm_clear(*alarm)
+        await client.put(b"k", b"small")
+
+    run(tmp_path, 1, scenario, quota_bytes=10_000)

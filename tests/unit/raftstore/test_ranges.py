@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest import mock
 
 import pytest
 from hypothesis import given
@@ -21,8 +22,9 @@ from raftstore.errors import (
     TooManyOperations,
     ValueProvided,
 )
+from raftstore.mvcc import store as store_module
 from raftstore.mvcc.state_machine import Machine, Request
-from raftstore.types import ALL_FROM, Compare, KeyValue, Op, Put, Range, Txn
+from raftstore.types import ALL_FROM, Compare, Delete, KeyValue, Op, Put, Range, Txn
 from raftstore.wire import Kind
 
 
@@ -187,3 +189,61 @@ def test_selection_agrees_with_the_plain_definition(
 
 def test_every_error_is_known_to_the_wire() -> None:
     assert errors.decode(errors.encode(ValueProvided("x"))).__class__ is ValueProvided
+
+
+_KEYS = st.sampled_from([b"a", b"a\0", b"b", b"c", b"d", b"e", b"f", b"g"])
+_WRITES = st.tuples(_KEYS, st.binary(max_size=1)).map(lambda kv: Put(*kv)) | _KEYS.map(Delete)
+
+
+@given(
+    st.lists(_WRITES, min_size=8, max_size=20),
+    st.builds(
+        lambda *keys, **options: Range(*keys, **options),
+        _KEYS,
+        st.just(ALL_FROM) | _KEYS,
+        revision=st.integers(0, 1),
+        limit=st.integers(0, 4),
+        keys_only=st.booleans(),
+        count_only=st.booleans(),
+        sort_target=st.sampled_from(["key", "value", "mod"]),
+        sort_order=st.sampled_from(["", "descend"]),
+        min_mod_revision=st.integers(0, 5),
+    ),
+    st.lists(_WRITES, max_size=4),
+)
+def test_a_scan_returns_the_range_as_of_its_start_whatever_is_written_meanwhile(
+    before: list[Op], request: Range, meanwhile: list[Op]
+) -> None:
+    machine = Machine(lambda revision, events: None)
+    for op in before:
+        _do(machine, op)
+    request = request._replace(revision=request.revision and machine.store.revision // 2)
+    expected = machine.store.range(request)
+    with mock.patch.object(store_module, "SCAN_KEYS", 2):
+        assert _finish(machine.store.scan(request), machine, meanwhile) == expected
+
+
+def _finish(scan: Any, machine: Machine, writes: list[Op]) -> Any:
+    while True:
+        try:
+            next(scan)
+        except StopIteration as done:
+            return done.value
+        if writes:
+            _do(machine, writes.pop())
+
+
+@pytest.mark.parametrize("revision", [0, 6])
+def test_a_scan_that_a_compaction_overtakes_restarts_unless_it_names_its_revision(
+    revision: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(store_module, "SCAN_KEYS", 2)
+    machine, request = _filled(), Range(b"a", ALL_FROM, revision)
+    scan = machine.store.scan(request)
+    next(scan)
+    machine.store.compact(_do(machine, Put(b"c", b"new")).revision)
+    if revision:
+        with pytest.raises(errors.Compacted):
+            next(scan)
+    else:
+        assert _finish(scan, machine, []) == machine.store.range(request)

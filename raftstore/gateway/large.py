@@ -1,0 +1,95 @@
+"""Encodes a sliced read as one protobuf message, without holding more than a slice in memory.
+
+Concatenated protobuf messages are read as one merged message. gRPC and nested messages need their
+length first, so each list of keys is fetched twice: to measure it, and to send it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+from raftstore.connection import SlicedResult
+from raftstore.gateway import convert
+from raftstore.gateway import protocol_pb2 as pb
+from raftstore.slices import Path
+from raftstore.types import RangeResult, TxnResult
+
+_RANGE_TAG, _TXN_TAG, _RESPONSES_TAG = b"\x0a", b"\x22", b"\x1a"
+"""The tags of ResponseOp.response_range, ResponseOp.response_txn and TxnResponse.responses."""
+
+
+class LargeResponse:
+    """`result` is the decoded head of `sliced`. The owner must call `close`."""
+
+    def __init__(self, sliced: SlicedResult, result: Any, header: pb.ResponseHeader) -> None:
+        self._sliced, self._result, self._header = sliced, result, header
+        self._parts: list[bytes | Path] = []
+
+    async def measure(self) -> int:
+        """Return the size of the message in bytes. Raises Unavailable."""
+        self._parts, size_bytes = await self._plan(self._result, (), self._header)
+        return size_bytes
+
+    async def parts(self) -> AsyncIterator[bytes]:
+        """Yield the message, after `measure`. Raises Unavailable."""
+        for part in self._parts:
+            if isinstance(part, bytes):
+                yield part
+            else:
+                async for encoded in self._keys(part):
+                    yield encoded
+
+    def close(self) -> None:
+        self._sliced.close()
+
+    async def _keys(self, path: Path) -> AsyncIterator[bytes]:
+        async for kvs in self._sliced.slices(path):
+            response = pb.RangeResponse()
+            add = response.kvs.add
+            for key, value, created, modified, version, lease in kvs:
+                add(
+                    key=key,
+                    value=value,
+                    create_revision=created,
+                    mod_revision=modified,
+                    version=version,
+                    lease=lease,
+                )
+            yield response.SerializeToString()
+
+    async def _plan(
+        self, result: RangeResult | TxnResult, path: Path, header: pb.ResponseHeader
+    ) -> tuple[list[bytes | Path], int]:
+        response: Any = (
+            convert.range_response(result)
+            if isinstance(result, RangeResult)
+            else pb.TxnResponse(succeeded=result.succeeded)
+        )
+        response.header.CopyFrom(header)
+        parts: list[bytes | Path] = [response.SerializeToString()]
+        size_bytes = len(parts[0])
+        if isinstance(result, RangeResult):
+            if (*path, 1) in self._sliced.paths:
+                parts.append((*path, 1))
+                async for encoded in self._keys((*path, 1)):
+                    size_bytes += len(encoded)
+            return parts, size_bytes
+        for number, nested in enumerate(result.responses):
+            assert isinstance(nested, RangeResult | TxnResult)
+            is_range = isinstance(nested, RangeResult)
+            header = pb.ResponseHeader(revision=nested.revision if is_range else 0)
+            inner, inner_bytes = await self._plan(nested, (*path, 2, number), header)
+            prefix = (_RANGE_TAG if is_range else _TXN_TAG) + _varint(inner_bytes)
+            prefix = _RESPONSES_TAG + _varint(len(prefix) + inner_bytes) + prefix
+            parts += [prefix, *inner]
+            size_bytes += len(prefix) + inner_bytes
+        return parts, size_bytes
+
+
+def _varint(number: int) -> bytes:
+    encoded = bytearray()
+    while number >= 0x80:
+        encoded.append(number & 0x7F | 0x80)
+        number >>= 7
+    return bytes([*encoded, number])
