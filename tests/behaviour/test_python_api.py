@@ -6,6 +6,7 @@ import socket
 import sys
 import tempfile
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from patience import eventually, seconds
@@ -30,6 +31,16 @@ kind: Service
 metadata: {{name: web}}
 spec: {{type: NodePort, selector: {{app: web}}, ports: [{{port: 8080, targetPort: 8000}}]}}
 """
+EXPERIMENT = """
+apiVersion: chaos.raykube.dev/v1alpha1
+kind: Experiment
+metadata: {name: scheduler}
+spec:
+  duration: 1s
+  objectives: {recovery: 5m}
+  load: {clients: 1}
+  faults: [{action: Kill, target: {name: scheduler-0}, after: 0s}]
+"""
 
 
 @pytest.fixture
@@ -42,7 +53,7 @@ def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("home")
-def test_a_program_starts_finds_uses_and_removes_a_cluster() -> None:
+def test_a_program_starts_finds_uses_and_removes_a_cluster(tmp_path: Path) -> None:
     started = raykube.up(name="api", nodes=1, members=1)
     try:
         with pytest.raises(raykube.CommandFailed, match="exists already"):
@@ -57,9 +68,9 @@ def test_a_program_starts_finds_uses_and_removes_a_cluster() -> None:
         eventually(lambda: socket.create_connection(kube.service_address("web"), 5).close() is None)
         with pytest.raises(raykube.CommandFailed, match="no-such-experiment"):
             kube.experiment("no-such-experiment")
-        result = kube.experiment("store-leader-killed", "--baseline", "--duration=2s")
-        assert result["verdict"] in ("Passed", "Failed", "Undecided")
-        assert result["experiment"] == "store-leader-killed"
+        (file := tmp_path / "experiment.yaml").write_text(EXPERIMENT)
+        result = kube.experiment(file)
+        assert result["verdict"] == "Passed", result
         kube.close()
     finally:
         started.down()
