@@ -27,10 +27,16 @@ def on(pin: str) -> dict[str, Any]:
 
     Blocks, for a long time if raykube must be shipped to a new host. Raises HostUnavailable.
     """
+    place = placement(pin)
+    return place | ray_shipping.options(pin) if place else {}
+
+
+def placement(pin: str) -> dict[str, Any]:
+    """Return only the options that select the host. Makes no call to Ray."""
     key, _, value = pin.partition("=")
     if key == "address":  # Ray gives each host a resource that is named after its address.
-        return {"resources": {f"node:{value}": _ONE_OF_MANY}, **ray_shipping.options(pin)}
-    return {"label_selector": {key: value}, **ray_shipping.options(pin)} if value else {}
+        return {"resources": {f"node:{value}": _ONE_OF_MANY}}
+    return {"label_selector": {key: value}} if value else {}
 
 
 def head_address() -> str:

@@ -101,7 +101,7 @@ class HostReservations:
     def _reserve(self, bundle: Bundle) -> str | None:
         # The label keeps Ray from moving the group to a restarted raylet, where it could get
         # another GPU. Autoscaler v1 ignores labels: the address keeps it from adding hosts.
-        pin = ray_cluster.on(f"address={self._address}")["resources"]
+        pin = ray_cluster.placement(f"address={self._address}")["resources"]
         group = ray.util.placement_group(
             [{**bundle, **pin}],
             name=self._prefix + secrets.token_hex(8),

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actors import control, ports, replica
-from actors.errors import ActorError, HostUnavailable
+from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.placement import Machine
 from cluster.cli import clusters, forwarding, limits, machines, supervisors
@@ -56,7 +56,7 @@ def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) ->
             target = _search(name, ray_address, need)
         except ActorError as error:
             if not _works_without_ray(folder, need):
-                raise CommandError(str(error), hint=_RECOVERY) from error
+                raise _failure(error) from error
         else:
             if not target.is_here:
                 return forwarding.forward(target.host, target.folder, paths, need is Need.START)
@@ -73,10 +73,15 @@ def check_is_newest(name: str, ray_address: str) -> None:
     try:
         target = _search(name, ray_address, Need.START)
     except ActorError as error:
-        raise CommandError(str(error), hint=_RECOVERY) from error
+        raise _failure(error) from error
     if not target.is_here or copies.best(folder) != folder:
         text = f"cluster {name} exists, and its supervisor has moved to {target.host.address}"
         raise CommandError(text, hint="run the command there, or `raykube start`", code=EXISTS)
+
+
+def _failure(error: ActorError) -> CommandError:
+    """A refusal says what to do by itself, and Ray's head is not lost."""
+    return CommandError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
 
 
 def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from actors import control, placement, replica
-from actors.errors import ActorError, HostUnavailable
+from actors.errors import ActorError, HostUnavailable, JoinRefused
 from actors.fencing import Term
 from actors.hosts import ray_head
 from actors.placement import Machine
@@ -82,7 +82,9 @@ def _end_elsewhere(
         came, others = [], others + came
     try:
         ray_host.connect(address, cluster.name)
-    except HostUnavailable:
+    except HostUnavailable as error:
+        if isinstance(error, JoinRefused) and others and not force:
+            raise CommandError(str(error), hint="then try again") from error
         return others  # that Ray cluster is gone, and every actor of ours with it
     try:
         ray_host.end_namespace(cluster.name)

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 from patience import eventually, seconds, timeout
-from ray_machines import NEEDS, Machine, ready_nodes, status
+from ray_machines import NEEDS, RESTARTS_THE_HEAD, Machine, ready_nodes, status
 
 from cluster.cli.errors import NOT_READY
 from cluster.testing.hosts import OBJECT_STORE_BYTES, PORT, Hosts, address, quick
@@ -155,6 +155,7 @@ def start_new_ray(hosts: Hosts, head: int, other: int) -> None:
         at(hosts, number).run("sh", "-c", '"$@" >/dev/null 2>&1', "-", *RAY, "start", *place, *own)
 
 
+@RESTARTS_THE_HEAD
 def test_rays_head_is_lost_with_the_supervisor_and_the_old_supervisor_retires_on_return() -> None:
     with quick(3, keep_head=True, **NOTICED_SOON) as hosts:
         first, second, third = (at(hosts, number) for number in hosts.numbers)
