@@ -72,21 +72,23 @@ def check(address: str) -> None:
         text = f"Ray's head at {found} does not answer ({error}): start Ray there again"
         raise HostUnavailable(text) from error
     if ray_version.is_known(ray.__version__):
-        with _without_stderr():
+        with _without_output():
             _check_token_and_version(found)
 
 
 @contextlib.contextmanager
-def _without_stderr() -> Iterator[None]:
+def _without_output() -> Iterator[None]:
     """Discard what Ray's C++ code logs about tokens before `ray.init` sets up its log files."""
-    saved = os.dup(2)
+    saved = {descriptor: os.dup(descriptor) for descriptor in (1, 2)}
     try:
         with open(os.devnull, "wb") as null:
-            os.dup2(null.fileno(), 2)
+            for descriptor in saved:
+                os.dup2(null.fileno(), descriptor)
         yield
     finally:
-        os.dup2(saved, 2)
-        os.close(saved)
+        for descriptor, copy in saved.items():
+            os.dup2(copy, descriptor)
+            os.close(copy)
 
 
 def _resolved(address: str) -> str:
