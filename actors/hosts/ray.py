@@ -423,6 +423,7 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
     logging.getLogger("ray._private.worker").addFilter(_is_relevant)
     try:
         ray_cluster.check(address)
+        ray_cluster.mute_raylets()
         # Workers import from the driver's directory first. Ray's warnings address its own users.
         with contextlib.chdir("/"), warnings.catch_warnings(action="ignore"):
             ray.init(

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import socket
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -89,6 +90,15 @@ def _without_output() -> Iterator[None]:
         for descriptor, copy in saved.items():
             os.dup2(copy, descriptor)
             os.close(copy)
+
+
+def mute_raylets() -> None:
+    """Keep the raylets' warnings out of a command's standard output, which may be JSON.
+
+    Ray prints them in every driver, even with `log_to_driver=False`. Its log files have them too.
+    """
+    if (worker := sys.modules.get("ray._private.worker")) is not None:
+        worker.__dict__["print_to_stdstream"] = lambda *_, **__: None
 
 
 def _resolved(address: str) -> str:
