@@ -1,10 +1,11 @@
-"""Methods of etcd's services as those of a gRPC server: authentication, errors, limits."""
+"""Turns the handlers of etcd's services into methods with authentication, limits and errors."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, closing, nullcontext
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -13,8 +14,8 @@ from raftstore.gateway.core import Asker, Core
 from raftstore.gateway.large import LargeResponse
 from raftstore.gateway.status import MalformedMessage, status_of
 from raftstore.grpc_server.call import Call
-from raftstore.grpc_server.server import Method
-from raftstore.grpc_server.status import CallFailed
+from raftstore.grpc_server.request import Request
+from raftstore.grpc_server.status import CallFailed, StatusCode
 
 MAX_REQUEST_BYTES = 3 << 19
 """1.5 MiB: the default of etcd's `--max-request-bytes`."""
@@ -22,18 +23,63 @@ MAX_REQUEST_BYTES = 3 << 19
 Unary = Callable[[Any, Asker], Awaitable[Any]]
 ServerStream = Callable[[Any, Asker], AsyncIterator[Any]]
 Stream = Callable[[AsyncIterator[Any], Asker], AsyncIterator[Any]]
+MethodKind = Literal["unary", "server_stream", "bidi_stream"]
+
+
+class Channel(Protocol):
+    """Decodes the requests and encodes the responses of one call: protobuf or JSON."""
+
+    @property
+    def http(self) -> Request: ...
+
+    async def request(self, request_type: Any) -> Any:
+        """Return the only request. Raises StoreError or CallFailed."""
+
+    def requests(self, request_type: Any) -> AsyncIterator[Any]: ...
+
+    async def send(self, response: Any) -> None: ...
+
+    async def send_large(self, response: LargeResponse) -> None: ...
+
+
+class EtcdMethod:
+    """A method for the gRPC server and the JSON gateway. It counts its calls for `/metrics`."""
+
+    def __init__(self, kind: MethodKind, serve: Callable[[Channel], Awaitable[None]]) -> None:
+        self.kind, self._serve = kind, serve
+        self.started = 0
+        self.handled: Counter[StatusCode] = Counter()
+
+    def __call__(self, call: Call) -> Awaitable[None]:
+        return self.serve(_ProtobufChannel(call))
+
+    async def serve(self, channel: Channel) -> None:
+        """Raises CallFailed with etcd's code and text."""
+        self.started += 1
+        code = StatusCode.CANCELLED
+        try:
+            await self._serve(channel)
+            code = StatusCode.OK
+        except StoreError as error:
+            code, text = status_of(error)
+            raise CallFailed(code, text) from error
+        except Exception as error:
+            code = error.code if isinstance(error, CallFailed) else StatusCode.UNKNOWN
+            raise
+        finally:
+            self.handled[code] += 1
 
 
 class Service(Protocol):
-    """`name`: as clients call it. `methods`: by name."""
+    """`name` is the full gRPC name of the service."""
 
     name: str
 
-    def methods(self) -> Mapping[str, Method]: ...
+    def methods(self) -> Mapping[str, EtcdMethod]: ...
 
 
-def methods_of(services: list[Service]) -> dict[str, Method]:
-    """By path."""
+def methods_of(services: list[Service]) -> dict[str, EtcdMethod]:
+    """Return the methods of all services by their gRPC path."""
     return {
         f"/{service.name}/{name}": method
         for service in services
@@ -42,69 +88,77 @@ def methods_of(services: list[Service]) -> dict[str, Method]:
 
 
 class Calls:
-    """Makes methods of handlers; one per gateway."""
+    """Makes methods from handlers."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
 
-    def unary(self, request_type: Any, handler: Unary) -> Method:
-        async def serve(call: Call) -> None:
-            message = await call.request()
-            request = _parsed(request_type, message)
-            if len(message) > MAX_REQUEST_BYTES:
-                raise RequestTooLarge(f"more than {MAX_REQUEST_BYTES} bytes")
-            if _requires_leader(call):
+    def unary(self, request_type: Any, handler: Unary) -> EtcdMethod:
+        async def serve(channel: Channel) -> None:
+            request = await channel.request(request_type)
+            if _requires_leader(channel.http):
                 await self._core.check_leader()
-            answer = await handler(request, await self._core.identify(call))
-            if isinstance(answer, LargeResponse):
-                with closing(answer):
-                    await call.answer_in_parts(await answer.measure(), answer.parts())
+            response = await handler(request, await self._core.identify(channel.http))
+            if isinstance(response, LargeResponse):
+                with closing(response):
+                    await channel.send_large(response)
             else:
-                await call.answer(answer.SerializeToString())
+                await channel.send(response)
 
-        return _telling_errors(serve)
+        return EtcdMethod("unary", serve)
 
-    def server_stream(self, request_type: Any, handler: ServerStream) -> Method:
-        async def serve(call: Call) -> None:
-            request = _parsed(request_type, await call.request())
-            await self._answer_all(call, handler(request, await self._core.identify(call)))
+    def server_stream(self, request_type: Any, handler: ServerStream) -> EtcdMethod:
+        async def serve(channel: Channel) -> None:
+            request = await channel.request(request_type)
+            await self._send_all(channel, handler(request, await self._core.identify(channel.http)))
 
-        return _telling_errors(serve)
+        return EtcdMethod("server_stream", serve)
 
-    def stream(self, request_type: Any, handler: Stream) -> Method:
-        async def serve(call: Call) -> None:
-            asker = await self._core.identify(call)
-            await self._answer_all(call, handler(_requests(request_type, call), asker))
+    def stream(self, request_type: Any, handler: Stream) -> EtcdMethod:
+        async def serve(channel: Channel) -> None:
+            asker = await self._core.identify(channel.http)
+            await self._send_all(channel, handler(channel.requests(request_type), asker))
 
-        return _telling_errors(serve)
+        return EtcdMethod("bidi_stream", serve)
 
-    async def _answer_all(self, call: Call, answers: Any) -> None:
-        leader = self._core.requiring_leader() if _requires_leader(call) else nullcontext()
-        async with aclosing(answers), leader:
-            async for answer in answers:
-                await call.answer(answer.SerializeToString())
+    async def _send_all(self, channel: Channel, responses: Any) -> None:
+        leader = self._core.requiring_leader() if _requires_leader(channel.http) else nullcontext()
+        async with aclosing(responses), leader:
+            async for response in responses:
+                await channel.send(response)
 
 
-def _requires_leader(call: Call) -> bool:
+def check_request_size(size_bytes: int) -> None:
+    if size_bytes > MAX_REQUEST_BYTES:
+        raise RequestTooLarge(f"more than {MAX_REQUEST_BYTES} bytes")
+
+
+def _requires_leader(request: Request) -> bool:
     """Check for the metadata that etcd's `WithRequireLeader` sets."""
-    return call.headers.get(b"hasleader") == b"true"
+    return request.headers.get(b"hasleader") == b"true"
 
 
-def _telling_errors(serve: Method) -> Method:
-    """What the store refuses is told in etcd's words."""
+class _ProtobufChannel:
+    __slots__ = ("http",)
 
-    async def told(call: Call) -> None:
-        try:
-            await serve(call)
-        except StoreError as error:
-            raise CallFailed(*status_of(error)) from error
+    def __init__(self, call: Call) -> None:
+        self.http = call
 
-    return told
+    async def request(self, request_type: Any) -> Any:
+        message = await self.http.request()
+        request = _parsed(request_type, message)
+        check_request_size(len(message))
+        return request
 
+    async def requests(self, request_type: Any) -> AsyncIterator[Any]:
+        async for message in self.http.requests():
+            yield _parsed(request_type, message)
 
-async def _requests(request_type: Any, call: Call) -> AsyncIterator[Any]:
-    async for message in call.requests():
-        yield _parsed(request_type, message)
+    async def send(self, response: Any) -> None:
+        await self.http.answer(response.SerializeToString())
+
+    async def send_large(self, response: LargeResponse) -> None:
+        await self.http.answer_in_parts(await response.measure(), response.parts())
 
 
 def _parsed(request_type: Any, message: bytes) -> Any:

@@ -24,7 +24,7 @@ from raftstore.errors import (
 )
 from raftstore.gateway import protocol_pb2 as pb
 from raftstore.gateway.large import LargeResponse
-from raftstore.grpc_server.call import Call
+from raftstore.grpc_server.request import Request
 from raftstore.identity import Organizations, common_name, is_allowed
 from raftstore.mvcc import txn
 from raftstore.tokens import Token
@@ -188,7 +188,7 @@ class Core:
 
     # ---- who asks
 
-    async def identify(self, call: Call) -> Asker:
+    async def identify(self, call: Request) -> Asker:
         """By token, else by the common name of the client's certificate. Raises AuthError.
 
         A certificate must be of one of the store's organizations, as for the store itself.

@@ -23,12 +23,12 @@ class LargeResponse:
     """`result` is the decoded head of `sliced`. The owner must call `close`."""
 
     def __init__(self, sliced: SlicedResult, result: Any, header: pb.ResponseHeader) -> None:
-        self._sliced, self._result, self._header = sliced, result, header
+        self.sliced, self.result, self.header = sliced, result, header
         self._parts: list[bytes | Path] = []
 
     async def measure(self) -> int:
         """Return the size of the message in bytes. Raises Unavailable."""
-        self._parts, size_bytes = await self._plan(self._result, (), self._header)
+        self._parts, size_bytes = await self._plan(self.result, (), self.header)
         return size_bytes
 
     async def parts(self) -> AsyncIterator[bytes]:
@@ -37,14 +37,15 @@ class LargeResponse:
             if isinstance(part, bytes):
                 yield part
             else:
-                async for encoded in self._keys(part):
+                async for encoded in self.keys(part):
                     yield encoded
 
     def close(self) -> None:
-        self._sliced.close()
+        self.sliced.close()
 
-    async def _keys(self, path: Path) -> AsyncIterator[bytes]:
-        async for kvs in self._sliced.slices(path):
+    async def keys(self, path: Path) -> AsyncIterator[bytes]:
+        """Yield one list of keys as serialized RangeResponses. Raises Unavailable."""
+        async for kvs in self.sliced.slices(path):
             response = pb.RangeResponse()
             add = response.kvs.add
             for key, value, created, modified, version, lease in kvs:
@@ -58,21 +59,26 @@ class LargeResponse:
                 )
             yield response.SerializeToString()
 
-    async def _plan(
-        self, result: RangeResult | TxnResult, path: Path, header: pb.ResponseHeader
-    ) -> tuple[list[bytes | Path], int]:
+    @staticmethod
+    def without_slices(result: RangeResult | TxnResult, header: pb.ResponseHeader) -> Any:
+        """Return the response for one level of the result, without sliced or nested parts."""
         response: Any = (
             convert.range_response(result)
             if isinstance(result, RangeResult)
             else pb.TxnResponse(succeeded=result.succeeded)
         )
         response.header.CopyFrom(header)
-        parts: list[bytes | Path] = [response.SerializeToString()]
+        return response
+
+    async def _plan(
+        self, result: RangeResult | TxnResult, path: Path, header: pb.ResponseHeader
+    ) -> tuple[list[bytes | Path], int]:
+        parts: list[bytes | Path] = [self.without_slices(result, header).SerializeToString()]
         size_bytes = len(parts[0])
         if isinstance(result, RangeResult):
-            if (*path, 1) in self._sliced.paths:
+            if (*path, 1) in self.sliced.paths:
                 parts.append((*path, 1))
-                async for encoded in self._keys((*path, 1)):
+                async for encoded in self.keys((*path, 1)):
                     size_bytes += len(encoded)
             return parts, size_bytes
         for number, nested in enumerate(result.responses):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import tempfile
-from http import HTTPStatus
 from typing import Any
+from urllib.parse import parse_qs
 
 from actors import tls
 from actors.component import Config, Health
@@ -19,12 +19,15 @@ from raftstore.errors import Unavailable
 from raftstore.gateway.calls import Calls, Service, methods_of
 from raftstore.gateway.cluster import Cluster
 from raftstore.gateway.coordination import Elections, Locks
-from raftstore.gateway.core import LATEST_VERSION, Core
+from raftstore.gateway.core import Core
+from raftstore.gateway.json_gateway import JsonGateway
 from raftstore.gateway.keys import Keys
 from raftstore.gateway.leases import Leases
 from raftstore.gateway.maintenance import Maintenance
+from raftstore.gateway.monitoring import Monitoring
 from raftstore.gateway.users import Users
 from raftstore.gateway.watches import Watches
+from raftstore.grpc_server.request import Request
 from raftstore.grpc_server.server import Server
 from raftstore.identity import own_organizations
 from raftstore.raft.transport import split_address
@@ -61,8 +64,12 @@ class Gateway:
         self._local = self._store.member(settings.member, TIMEOUT_S)
         allowed = own_organizations(settings.tls)
         self._core = Core(seams, self._store, self._local, allowed)
-        pages = {"/health": self._tell_health, "/version": _tell_version}
-        self._server = Server(seams, methods_of(self._services(settings)), pages)
+        methods = methods_of(self._services(settings))
+        self._json, self._monitoring = (
+            JsonGateway(methods),
+            Monitoring(self._core, methods, allowed),
+        )
+        self._server = Server(seams, methods, self._serve_http)
         context = tls.server_context(settings.tls) if settings.tls else None
         await self._server.start(*split_address(settings.address), context)
         self._address = settings.address
@@ -79,7 +86,7 @@ class Gateway:
         ]
 
     def _keep_status(self) -> None:
-        """Headers tell the term and revision that the local member knows."""
+        """Poll the local member for the term and revision that go into response headers."""
         if self._asking is None or self._asking.done():
             self._asking = self._tasks.run("status", self._ask_status())
         delay_s = STATUS_S if self._core.has_leader else SEARCH_S
@@ -89,10 +96,12 @@ class Gateway:
         with contextlib.suppress(Unavailable):
             await self._core.status()
 
-    def _tell_health(self) -> tuple[HTTPStatus, str]:
-        if self._core.has_leader:
-            return HTTPStatus.OK, '{"health":"true"}'
-        return HTTPStatus.SERVICE_UNAVAILABLE, '{"health":"false"}'
+    async def _serve_http(self, request: Request) -> None:
+        path, _, query = request.headers[b":path"].decode("latin-1").partition("?")
+        if path.startswith(("/v3/", "/v3beta/")):
+            await self._json.serve(request, path)
+        else:
+            await self._monitoring.serve(request, path, parse_qs(query, keep_blank_values=True))
 
     async def stop(self) -> None:
         if self._timer is not None:
@@ -104,13 +113,8 @@ class Gateway:
             await self._store.stop()
 
     async def health(self) -> Health:
-        """Ready: the member that it stands for answers, and knows a leader."""
+        """Report ready if the local member responds and knows a leader."""
         ready = self._address is not None and self._core.has_leader
         return Health(
             ready, "serving" if ready else "its member does not answer, or knows no leader"
         )
-
-
-def _tell_version() -> tuple[HTTPStatus, str]:
-    cluster = LATEST_VERSION.rpartition(".")[0] + ".0"
-    return HTTPStatus.OK, f'{{"etcdserver":"{LATEST_VERSION}","etcdcluster":"{cluster}"}}'

@@ -1,4 +1,4 @@
-"""A gRPC server on asyncio: HTTP/2 (RFC 9113), and gRPC's calls on its streams.
+"""A server for gRPC and plain HTTP on one port: HTTP/2 (RFC 9113) and HTTP/1.1.
 
-gRPC's own server takes 0.3 ms of processor time for each call, several times what the store takes.
+docs/decisions/030-http2-framing.md explains why it uses neither grpcio's server nor h2.
 """

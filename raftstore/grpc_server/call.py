@@ -1,18 +1,14 @@
-"""One call of gRPC: messages and a status on a stream of HTTP/2."""
+"""A gRPC call: messages and a status on an HTTP/2 stream."""
 
 from __future__ import annotations
 
-import asyncio
+import re
 from collections.abc import AsyncIterator
-from http import HTTPStatus
-from typing import Any
 from urllib.parse import quote
 
 from raftstore.grpc_server import frames
-from raftstore.grpc_server.connection import Connection
-from raftstore.grpc_server.frames import Violation
-from raftstore.grpc_server.headers import Headers, block
-from raftstore.grpc_server.messages import Messages, framed
+from raftstore.grpc_server.headers import block
+from raftstore.grpc_server.messages import framed, framed_size, unframed
 from raftstore.grpc_server.status import CallFailed, StatusCode
 from raftstore.grpc_server.stream import WINDOW_BYTES, Stream
 
@@ -22,47 +18,54 @@ _PLAIN = "".join(map(chr, range(0x20, 0x7F))).replace("%", "")
 _HEAD = {":status": "200", "content-type": "application/grpc"}
 _OPENED = block(_HEAD)
 _OK = block({"grpc-status": "0"})
+_TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
+_UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 
 
 class Call(Stream):
-    """Messages are kept until they are asked for, as many as flow control allows."""
+    __slots__ = ()
 
-    __slots__ = ("_ended", "_failure", "_messages", "_news", "_opened", "_room", "headers", "task")
-
-    def __init__(self, connection: Connection, number: int, headers: Headers) -> None:
-        super().__init__(connection, number)
-        self.headers = headers
-        self.task: asyncio.Task[Any] | None = None
-        """Cancelled if the client gives up."""
-        self._messages = Messages()
-        self._ended = self._opened = False
-        self._failure: CallFailed | None = None
-        self._news, self._room = asyncio.Event(), asyncio.Event()
-
-    # ---- for the service
+    def timeout_s(self) -> float | None:
+        """Return the client's `grpc-timeout`. Raises CallFailed if it is malformed."""
+        text = self.headers.get(b"grpc-timeout")
+        if text is None:
+            return None
+        match = _TIMEOUT.fullmatch(text)
+        if match is None:
+            raise CallFailed(StatusCode.INTERNAL, f"malformed grpc-timeout: {text!r}")
+        return int(match[1]) * _UNITS_S[match[2]]
 
     async def request(self) -> bytes:
-        """The next message. Raises CallFailed, also if there is none."""
-        while not (self._messages or self._ended):
-            await _next(self._news)
-        if not self._messages:
-            raise self._failure or CallFailed(StatusCode.INTERNAL, "a request without a message")
-        message, size_bytes = self._messages.take()
-        self.took(size_bytes)
+        """Return the next message. Raises CallFailed, also if there is none."""
+        message = await self._next_message()
+        if message is None:
+            raise CallFailed(StatusCode.INTERNAL, "the request has no message")
         return message
 
     async def requests(self) -> AsyncIterator[bytes]:
-        """All messages. Raises CallFailed."""
-        while True:
-            while not (self._messages or self._ended):
-                await _next(self._news)
-            if not self._messages and self._failure is None:
-                return
-            yield await self.request()
+        """Yield all messages. Raises CallFailed."""
+        while (message := await self._next_message()) is not None:
+            yield message
+
+    async def _next_message(self) -> bytes | None:
+        while len(self.body) < (size_bytes := framed_size(self.body)):
+            if self.ended and self.body:
+                raise CallFailed(StatusCode.INTERNAL, "the request ends inside a message")
+            if self.ended:
+                return None
+            if size_bytes <= WINDOW_BYTES:
+                await self.read_more()
+                continue
+            async with self.connection.large_messages:
+                while len(self.body) < size_bytes and not self.ended:
+                    await self.read_more(size_bytes - len(self.body) + WINDOW_BYTES)
+        return unframed(self.take(size_bytes))
 
     async def answer(self, message: bytes) -> None:
-        """Returns once the client has taken it."""
-        await self._send_part(framed(message))
+        """Send a message, and wait while flow control holds it back."""
+        if not self.started:
+            self.open(_OPENED)
+        await self.write(framed(message))
 
     async def answer_in_parts(self, size_bytes: int, parts: AsyncIterator[bytes]) -> None:
         """Send one message of this size. Each part is produced after the client took the last."""
@@ -70,54 +73,28 @@ class Call(Stream):
             sizes = f"{size_bytes} vs. {MAX_RESPONSE_BYTES}"
             text = f"grpc: trying to send message larger than max ({sizes})"
             raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, text)
-        await self._send_part(b"\0" + size_bytes.to_bytes(4))
-        async for part in parts:
-            await self._send_part(part)
-
-    async def _send_part(self, data: bytes) -> None:
-        if not self._opened:
-            self._opened = True
+        if not self.started:
             self.open(_OPENED)
-        self.send(data)
-        while self.unsent:
-            await _next(self._room)
+        await self.write(b"\0" + size_bytes.to_bytes(4))
+        async for part in parts:
+            await self.write(part)
 
-    def close(self, code: StatusCode = StatusCode.OK, text: str = "") -> None:
+    def close(
+        self, code: StatusCode = StatusCode.OK, text: str = "", http_status: int = 200
+    ) -> None:
         if self.gone:
             return
-        if self._opened and not code:
+        if self.started and not code:
             self.finish(_OK)
             return
         status = {"grpc-status": str(int(code)), "grpc-message": quote(text[:MAX_TEXT], _PLAIN)}
-        self.finish(block(status if self._opened else _HEAD | status))
+        self.finish(
+            block(status if self.started else _HEAD | {":status": str(http_status)} | status)
+        )
 
-    def show(self, status: HTTPStatus, page: bytes) -> None:
-        """The answer to a request that is none of gRPC."""
-        self.open(block({":status": str(status.value), "content-type": "application/json"}))
-        self.send(page)
-        self.finish(b"")
-
-    # ---- for the connection
-
-    def aborted(self) -> None:
-        if self.task is not None:
-            self.task.cancel()
-
-    def drained(self) -> None:
-        self._room.set()
-        super().drained()
-
-    def received(self, data: bytes, ended: bool) -> None:
-        self._ended = ended
-        try:
-            self._messages.add(data)
-        except CallFailed as error:
-            self._failure, self._ended = error, True
-        if self._messages.held_bytes > WINDOW_BYTES:
-            raise Violation(frames.FLOW_CONTROL_ERROR, "more data than allowed")
-        self._news.set()
-
-
-async def _next(event: asyncio.Event) -> None:
-    event.clear()
-    await event.wait()
+    def expire(self) -> None:
+        """End the call at its deadline, even if the client is not reading."""
+        if self.unsent:
+            self.connection.reset(self.id, frames.CANCEL)
+        self.close(StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded")
+        self.cancel_handler()

@@ -32,6 +32,8 @@ class Outflow:
         self._room = TURN_BYTES
         self._waiting: dict[Sending, None] = {}
         self.unsent_bytes = 0
+        self.has_responded = False
+        """Whether data or headers were sent since the last ping."""
 
     def send(self, stream: Sending, data: bytes) -> None:
         stream.unsent += data
@@ -48,6 +50,7 @@ class Outflow:
             stream.window -= size
             self._window -= size
             self._room -= size
+            self.has_responded = True
             self.unsent_bytes -= size
             self._write(frames.frame(frames.DATA, 0, stream.id, bytes(unsent[:size])))
             del unsent[:size]
@@ -59,7 +62,7 @@ class Outflow:
         self._go_on()
 
     def _go_on(self) -> None:
-        """Who has sent something waits behind who has not."""
+        """Serve the waiting streams in round-robin order."""
         for stream in list(self._waiting):
             if self._window <= 0 or self._room <= 0:
                 return
@@ -72,6 +75,7 @@ class Outflow:
     def forget(self, stream: Sending) -> None:
         self._waiting.pop(stream, None)
         self.unsent_bytes -= len(stream.unsent)
+        stream.unsent.clear()
 
     # ---- what the client says
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-"""What a client says first."""
-DATA, HEADERS, _PRIORITY, RESET, SETTINGS, PUSH, PING, LEAVE, WINDOW, CONTINUATION = range(10)
+DATA, HEADERS, PRIORITY, RESET, SETTINGS, PUSH, PING, LEAVE, WINDOW, CONTINUATION = range(10)
 """Kinds: RESET, LEAVE and WINDOW are RST_STREAM, GOAWAY and WINDOW_UPDATE."""
 
 ACK = END_STREAM = 1
@@ -15,15 +14,17 @@ END_HEADERS = 4
 PADDED = 8
 WITH_PRIORITY = 32
 
-HEADER_TABLE_BYTES, _, MAX_STREAMS, STREAM_WINDOW, FRAME_BYTES, HEADER_BYTES = range(1, 7)
+HEADER_TABLE_BYTES, ENABLE_PUSH, MAX_STREAMS, STREAM_WINDOW, FRAME_BYTES, HEADER_BYTES = range(1, 7)
 """Numbers of settings."""
 
-NO_ERROR, PROTOCOL_ERROR = 0, 1
-FLOW_CONTROL_ERROR = 3
+NO_ERROR, PROTOCOL_ERROR, INTERNAL_ERROR, FLOW_CONTROL_ERROR = range(4)
+STREAM_CLOSED = 5
 FRAME_SIZE_ERROR = 6
 REFUSED_STREAM = 7
-"""The request was not looked at: it may be sent again."""
+"""The request was not processed, so the client may retry it."""
+CANCEL = 8
 COMPRESSION_ERROR = 9
+ENHANCE_YOUR_CALM = 11
 
 HEAD_BYTES = 9
 MAX_FRAME_BYTES = 1 << 14
@@ -31,10 +32,18 @@ FIRST_WINDOW_BYTES = 65_535
 MAX_WINDOW_BYTES = (1 << 31) - 1
 _HEAD = struct.Struct(">BHBBI")
 _SETTING = struct.Struct(">HI")
+_FIXED_SIZES = {PRIORITY: 5, RESET: 4, PING: 8, WINDOW: 4}
+_NOT_ON_STREAMS = frozenset((SETTINGS, PING, LEAVE))
+_ONLY_ON_STREAMS = frozenset((DATA, HEADERS, PRIORITY, RESET, CONTINUATION))
+_SETTING_RANGES = {
+    ENABLE_PUSH: range(2),
+    STREAM_WINDOW: range(MAX_WINDOW_BYTES + 1),
+    FRAME_BYTES: range(MAX_FRAME_BYTES, 1 << 24),
+}
 
 
 class Violation(Exception):
-    """The peer breaks the protocol, and loses its connection. `code`: see above."""
+    """A connection error. `code` is sent in the GOAWAY frame."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -47,16 +56,21 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def head(buffer: bytes, offset: int) -> tuple[int, int, int, int]:
-    """Size of the payload, kind, flags and stream. Raises Violation."""
+    """Return the payload size, kind, flags and stream of a valid frame header. Raises Violation."""
     high, low, kind, flags, stream = _HEAD.unpack_from(buffer, offset)
     size = high << 16 | low
     if size > MAX_FRAME_BYTES:
         raise Violation(FRAME_SIZE_ERROR, f"a frame of {size} bytes")
-    return size, kind, flags, stream & MAX_WINDOW_BYTES
+    stream &= MAX_WINDOW_BYTES
+    if kind in (_NOT_ON_STREAMS if stream else _ONLY_ON_STREAMS):
+        raise Violation(PROTOCOL_ERROR, f"a frame of type {kind} on stream {stream}")
+    if size != _FIXED_SIZES.get(kind, size) or (kind == LEAVE and size < 8):
+        raise Violation(FRAME_SIZE_ERROR, f"a frame of type {kind} with {size} bytes")
+    return size, kind, flags, stream
 
 
 def content(flags: int, payload: bytes) -> bytes:
-    """What frames with data or headers hold, without padding and priority. Raises Violation."""
+    """Return a DATA or HEADERS payload without padding and priority. Raises Violation."""
     start, end = 0, len(payload)
     if flags & PADDED:
         start, end = 1, end - (payload[0] if payload else 1)
@@ -67,15 +81,8 @@ def content(flags: int, payload: bytes) -> bytes:
     return payload[start:end] if start or end < len(payload) else payload
 
 
-def number(payload: bytes) -> int:
-    """The 31 bits of a window or an error code. Raises Violation."""
-    if len(payload) != 4:
-        raise Violation(FRAME_SIZE_ERROR, "a number needs 4 bytes")
-    return int.from_bytes(payload) & MAX_WINDOW_BYTES
-
-
 def widen(stream: int, by_bytes: int) -> bytes:
-    """Let the peer send so much more; stream 0: on all streams together."""
+    """Return a WINDOW_UPDATE frame. Stream 0 means the whole connection."""
     return frame(WINDOW, 0, stream, by_bytes.to_bytes(4))
 
 
@@ -83,8 +90,13 @@ def settings(values: Mapping[int, int]) -> bytes:
     return frame(SETTINGS, 0, 0, b"".join(_SETTING.pack(*item) for item in values.items()))
 
 
-def read_settings(payload: bytes) -> Iterator[tuple[int, int]]:
-    """Raises Violation."""
+def read_settings(payload: bytes) -> dict[int, int]:
+    """Return the last value of each setting. Raises Violation."""
     if len(payload) % _SETTING.size:
-        raise Violation(FRAME_SIZE_ERROR, "a part of a setting")
-    return _SETTING.iter_unpack(payload)
+        raise Violation(FRAME_SIZE_ERROR, "a truncated setting")
+    values = list(_SETTING.iter_unpack(payload))
+    for name, value in values:
+        if name in _SETTING_RANGES and value not in _SETTING_RANGES[name]:
+            code = FLOW_CONTROL_ERROR if name == STREAM_WINDOW else PROTOCOL_ERROR
+            raise Violation(code, f"setting {name} has the invalid value {value}")
+    return dict(values)

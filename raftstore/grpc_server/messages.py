@@ -1,9 +1,8 @@
-"""Messages of gRPC: a byte that tells whether it is compressed, the length, and the content."""
+"""gRPC's message framing: a compression flag, the length, and the content."""
 
 from __future__ import annotations
 
 import zlib
-from collections import deque
 
 from raftstore.grpc_server.status import CallFailed, StatusCode
 
@@ -16,54 +15,31 @@ def framed(message: bytes) -> bytes:
     return b"\0" + len(message).to_bytes(4) + message
 
 
-class Messages:
-    """Those that came on one stream and were not taken yet."""
+def framed_size(buffer: bytearray) -> int:
+    """Return the size of the first message with its prefix, as far as it is known yet.
 
-    __slots__ = ("_partial", "_whole", "held_bytes")
-
-    def __init__(self) -> None:
-        self._partial = bytearray()
-        self._whole: deque[bytes] = deque()
-        self.held_bytes = 0
-
-    def __bool__(self) -> bool:
-        return bool(self._whole)
-
-    def add(self, data: bytes) -> None:
-        """Raises CallFailed."""
-        self.held_bytes += len(data)
-        partial = self._partial
-        partial += data
-        while len(partial) >= _PREFIX_BYTES:
-            end = _PREFIX_BYTES + _checked(int.from_bytes(partial[1:_PREFIX_BYTES]))
-            if len(partial) < end:
-                return
-            self._whole.append(bytes(partial[:end]))
-            del partial[:end]
-
-    def take(self) -> tuple[bytes, int]:
-        """The oldest, and how many bytes it was on the wire. Raises CallFailed."""
-        framed = self._whole.popleft()
-        self.held_bytes -= len(framed)
-        message = framed[_PREFIX_BYTES:]
-        return _inflated(message) if framed[0] else message, len(framed)
-
-
-def _checked(size_bytes: int) -> int:
-    """Raises CallFailed."""
+    Raises CallFailed if the message is too large.
+    """
+    if len(buffer) < _PREFIX_BYTES:
+        return _PREFIX_BYTES
+    size_bytes = int.from_bytes(buffer[1:_PREFIX_BYTES])
     if size_bytes > MAX_MESSAGE_BYTES:
         text = f"grpc: received message larger than max ({size_bytes} vs. {MAX_MESSAGE_BYTES})"
         raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, text)
-    return size_bytes
+    return _PREFIX_BYTES + size_bytes
 
 
-def _inflated(message: bytes) -> bytes:
-    """Raises CallFailed."""
+def unframed(message: bytes) -> bytes:
+    """Return the decompressed content of a framed message. Raises CallFailed."""
+    if not message[0]:
+        return message[_PREFIX_BYTES:]
     unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
     try:
-        found = unpacking.decompress(message, MAX_MESSAGE_BYTES)
+        found = unpacking.decompress(message[_PREFIX_BYTES:], MAX_MESSAGE_BYTES + 1)
     except zlib.error as error:
         raise CallFailed(StatusCode.INTERNAL, f"grpc: cannot decompress: {error}") from error
-    if unpacking.unconsumed_tail:
+    if len(found) > MAX_MESSAGE_BYTES:
         raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, "grpc: larger than max once decompressed")
+    if not unpacking.eof:
+        raise CallFailed(StatusCode.INTERNAL, "grpc: cannot decompress: the data is truncated")
     return found

@@ -1,64 +1,73 @@
-"""A stream of HTTP/2, as what uses the connection sees it."""
+"""A request and its response on an HTTP/2 stream."""
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Mapping
+from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from raftstore.grpc_server import frames
-from raftstore.grpc_server.flow import Credit
-from raftstore.grpc_server.messages import MAX_MESSAGE_BYTES
+from raftstore.grpc_server.headers import Headers, block
+from raftstore.grpc_server.request import Request, next_signal
 
 if TYPE_CHECKING:
     from raftstore.grpc_server.connection import Connection
 
-WINDOW_BYTES = 2 * MAX_MESSAGE_BYTES
-"""Half of it may be taken and not yet allowed anew; the largest message still fits."""
+WINDOW_BYTES = frames.FIRST_WINDOW_BYTES
+"""How much a client may send on a stream before the handler asks for it."""
 
 
-class Stream:
-    """One request and its answer."""
+class Stream(Request):
+    __slots__ = ("_room", "_trailers", "id", "receive_window", "unsent", "window")
+    connection: Connection
 
-    __slots__ = ("_credit", "_trailers", "connection", "gone", "id", "unsent", "window")
-
-    def __init__(self, connection: Connection, number: int) -> None:
-        self.connection, self.id = connection, number
+    def __init__(self, connection: Connection, number: int, headers: Headers) -> None:
+        super().__init__(connection, headers)
+        self.id = number
         self.window = connection.outflow.stream_window
+        self.receive_window = WINDOW_BYTES
         self.unsent = bytearray()
-        self.gone = False
-        """Answered, or given up by the client: what is sent then goes nowhere."""
         self._trailers: bytes | None = None
-        self._credit = Credit(WINDOW_BYTES)
+        self._room = asyncio.Event()
 
-    # ---- for subclasses
+    async def read_more(self, size_bytes: int = WINDOW_BYTES) -> None:
+        if self.receive_window < size_bytes // 2 and not self.gone:
+            self.connection.write(frames.widen(self.id, size_bytes - self.receive_window))
+            self.receive_window = size_bytes
+        await next_signal(self._news)
 
-    def received(self, data: bytes, ended: bool) -> None:
-        """`ended`: the client sends no more. May raise Violation."""
-        raise NotImplementedError
+    def start(self, status: HTTPStatus, headers: Mapping[str, str]) -> None:
+        self.open(block({":status": str(status.value), **headers}))
 
-    def aborted(self) -> None:
-        """The client has given it up, or is gone."""
+    async def write(self, data: bytes) -> None:
+        self.send(data)
+        while self.unsent:
+            await next_signal(self._room)
 
-    # ---- answering
+    def end(self) -> None:
+        self.finish(b"")
 
-    def open(self, block: bytes) -> None:
+    def abort(self) -> None:
         if not self.gone:
-            self.connection.write_headers(self.id, 0, block)
+            self.connection.reset(self.id, frames.INTERNAL_ERROR)
+
+    def open(self, header_block: bytes) -> None:
+        self.started = True
+        if not self.gone:
+            self.connection.write_headers(self.id, 0, header_block)
 
     def send(self, data: bytes) -> None:
         if not self.gone:
             self.connection.outflow.send(self, data)
 
     def finish(self, trailers: bytes) -> None:
-        """End the answer, once all is sent."""
+        """End the response with these trailers once all data is sent."""
         self._trailers = trailers
         if not self.unsent:
             self.drained()
 
     def drained(self) -> None:
+        self._room.set()
         if self._trailers is not None and not self.gone:
             self.connection.end(self, self._trailers)
-
-    def took(self, size_bytes: int) -> None:
-        """The client may send so much more."""
-        if (granted := self._credit.take(size_bytes)) and not self.gone:
-            self.connection.write(frames.widen(self.id, granted))

@@ -22,6 +22,7 @@ from raftstore.grpc_server.call import Call
 from raftstore.grpc_server.connection import MAX_UNSENT_BYTES
 from raftstore.grpc_server.headers import HeaderReader, block
 from raftstore.grpc_server.messages import MAX_MESSAGE_BYTES, framed
+from raftstore.grpc_server.request import JSON, Request
 from raftstore.grpc_server.server import Server
 from raftstore.grpc_server.status import CallFailed, StatusCode
 
@@ -33,7 +34,6 @@ REQUEST = {
     ":path": "/test/echo",
     "content-type": "application/grpc",
 }
-PAGES = {"/health": lambda: (HTTPStatus.SERVICE_UNAVAILABLE, '{"health":"false"}')}
 GREETING = frames.PREFACE + frames.settings({})
 
 
@@ -69,13 +69,20 @@ class Methods:
         await call.answer(b"at last")
 
 
+async def _serve_page(request: Request) -> None:
+    if request.headers[b":path"].startswith(b"/health"):
+        await request.respond(HTTPStatus.SERVICE_UNAVAILABLE, JSON, b'{"health":"false"}')
+    else:
+        await request.respond(HTTPStatus.NOT_FOUND, JSON, b"")
+
+
 @asynccontextmanager
 async def _serving() -> AsyncIterator[tuple[str, Server, Methods]]:
     [address] = free_addresses(1)
     methods = Methods()
     names = ("echo", "echo_all", "flood", "fail", "wait")
     server = Server(
-        system_seams(), {f"/test/{name}": getattr(methods, name) for name in names}, PAGES
+        system_seams(), {f"/test/{name}": getattr(methods, name) for name in names}, _serve_page
     )
     host, port = address.split(":")
     await server.start(host, int(port), None)
@@ -111,6 +118,19 @@ def test_messages_of_any_size_go_through_whole_both_ways(size_bytes: int) -> Non
     async def scenario(channel: Any, server: Server, methods: Methods) -> None:
         calls = [channel.unary_unary("/test/echo")(message) for _ in range(5)]
         assert await asyncio.gather(*calls) == [message] * 5
+
+    _run(scenario)
+
+
+def test_large_messages_beyond_the_connection_limit_wait_instead_of_failing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("raftstore.grpc_server.connection.MAX_CONNECTION_BYTES", 8 * MEBIBYTE)
+    message = bytes(MEBIBYTE)
+
+    async def scenario(channel: Any, server: Server, methods: Methods) -> None:
+        calls = [channel.unary_unary("/test/echo")(message) for _ in range(30)]
+        assert await asyncio.gather(*calls) == [message] * 30
 
     _run(scenario)
 
@@ -240,7 +260,18 @@ OPENED = frames.frame(frames.HEADERS, frames.END_HEADERS, 1, block(REQUEST))
 @pytest.mark.parametrize(
     ("broken", "code"),
     [
-        (b"x" * 20_000, frames.PROTOCOL_ERROR),
+        (frames.PREFACE + OPENED, frames.PROTOCOL_ERROR),
+        (GREETING + frames.frame(frames.PING, 0, 0, bytes(7)), frames.FRAME_SIZE_ERROR),
+        (GREETING + OPENED + frames.frame(frames.PING, 0, 1, bytes(8)), frames.PROTOCOL_ERROR),
+        (GREETING + frames.frame(frames.PING, 0, 0, bytes(8)) * 4, frames.ENHANCE_YOUR_CALM),
+        (GREETING + OPENED + frames.frame(frames.SETTINGS, 0, 1), frames.PROTOCOL_ERROR),
+        (GREETING + frames.frame(frames.SETTINGS, 1, 0, bytes(6)), frames.FRAME_SIZE_ERROR),
+        (GREETING + frames.settings({frames.STREAM_WINDOW: 1 << 31}), frames.FLOW_CONTROL_ERROR),
+        (GREETING + frames.settings({frames.FRAME_BYTES: 1}), frames.PROTOCOL_ERROR),
+        (GREETING + OPENED + frames.frame(frames.RESET, 0, 1, bytes(3)), frames.FRAME_SIZE_ERROR),
+        (GREETING + frames.frame(frames.HEADERS, 4, 0, block(REQUEST)), frames.PROTOCOL_ERROR),
+        (GREETING + _request(3, b"") + _request(1, b""), frames.PROTOCOL_ERROR),
+        (GREETING + frames.widen(1, 1), frames.PROTOCOL_ERROR),
         (GREETING + b"\xff" * 9, frames.FRAME_SIZE_ERROR),
         (GREETING + frames.frame(frames.DATA, 0, 1, b"x"), frames.PROTOCOL_ERROR),
         (GREETING + frames.frame(frames.RESET, 0, 1, bytes(4)), frames.PROTOCOL_ERROR),
@@ -305,7 +336,7 @@ def test_no_more_is_sent_than_the_client_takes() -> None:
 
 
 def test_a_client_that_takes_no_answers_gets_no_more_of_them() -> None:
-    most = MAX_UNSENT_BYTES // MAX_MESSAGE_BYTES
+    most = MAX_UNSENT_BYTES // MEBIBYTE
 
     async def scenario() -> None:
         async with _serving() as (address, _, _):
@@ -313,10 +344,10 @@ def test_a_client_that_takes_no_answers_gets_no_more_of_them() -> None:
             writer.write(GREETING)
             refused = []
             for number in range(1, 2 * most + 5, 2):
-                writer.write(_request(number, bytes(MAX_MESSAGE_BYTES)))
-                writer.write(frames.frame(frames.PING, 0, 0, b"anything"))
-                while (frame := (await _frame(reader))[1])[0] != frames.PING:
-                    refused += [frame[1:]] * (frame[0] == frames.RESET)
+                writer.write(_request(number, b"", path="/test/flood"))
+                while (frame := (await _frame(reader))[1])[0] not in (frames.HEADERS, frames.RESET):
+                    pass
+                refused += [frame[1:]] * (frame[0] == frames.RESET)
             assert refused == [(2 * most + 3, frames.REFUSED_STREAM.to_bytes(4))]
             writer.close()
 
