@@ -22,7 +22,7 @@ from raftstore.raft.transport import split_address
 from raftstore.slices import Path
 
 MAX_QUEUED_BATCHES = 1024
-MAX_QUEUED_BYTES = 8 << 20
+MAX_QUEUED_BYTES = 3 << 20
 SLICE_TIMEOUT_S = 30.0
 PING_S = 1.0
 PING_TIMEOUT_S = 1.0

@@ -90,9 +90,13 @@ class Etcd:
         ]
         return str(found)
 
+    @property
+    def pids(self) -> list[int]:
+        return [process.pid for process in self._processes]
+
     def memory_bytes(self) -> int:
         """Of all members, as the kernel counts what is resident."""
-        return sum(resident_bytes(process.pid) for process in self._processes)
+        return sum(map(resident_bytes, self.pids))
 
     def revision(self) -> int:
         statuses = json.loads(self._etcdctl("endpoint", "status", "-w", "json") or "[]")

@@ -47,8 +47,12 @@ class Own:
     def stop(self) -> None:
         self._store.stop()
 
+    @property
+    def pids(self) -> list[int]:
+        return [self._store.pid(name) for name in self._store.names]
+
     def memory_bytes(self) -> int:
-        return sum(resident_bytes(self._store.pid(name)) for name in self._store.names)
+        return sum(map(resident_bytes, self.pids))
 
     async def revision(self) -> int:
         async with self._clients(1) as [client]:
