@@ -91,6 +91,17 @@ class Raft(FlowControl):
             can_commit and self._wal.durable_index > self.commit_index
         )
 
+    @property
+    def needs_tick(self) -> bool:
+        """Whether `doTick` has anything to do. Most turns that only serve reads do not."""
+        if self.commit_index > self.applied_index or self._clock.now() >= self.due_s():
+            return True
+        if not self.is_leader:
+            return False
+        is_busy = self._responds_to_clients or self._transfer or self._is_changing_members
+        is_committed = self.commit_index == self._wal.last_index
+        return bool(is_busy) or not is_committed or any(map(self._is_due, self._flows))
+
     def due_s(self) -> float:
         due_s = super().due_s()
         return due_s if self._transfer is None else min(due_s, self._transfer.deadline_s)

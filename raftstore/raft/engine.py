@@ -226,7 +226,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         """Append an entry at the leader. The callback receives the result and a FAIL_REASON."""
         self._enter()
         self._applyCommand(entry, callback)
-        self._checkCommandsToApply()
+        super()._checkCommandsToApply()
 
     def request_takeover(self, peer: str) -> bool:
         """Ask a voter to start an election. Return False if its log is not complete yet."""
@@ -291,15 +291,12 @@ class Engine(library.SyncObj):  # type: ignore[misc]
 
     def _on_append_reply(self, peer: str, message: Message) -> None:
         accepted = message["accepted"]
-        self._respond(peer, message["match"] + 1, success=accepted, reset=not accepted)
+        reply = {"next_node_idx": message["match"] + 1, "success": accepted, "reset": not accepted}
+        self._deliver(peer, {"type": "next_node_idx", **reply})
 
     def heard_from(self, peer: str) -> None:
         """Count a response of another kind towards the leader's quorum check."""
-        self._respond(peer, 0, success=False, reset=False)
-
-    def _respond(self, peer: str, index: int, *, success: bool, reset: bool) -> None:
-        reply = {"next_node_idx": index, "success": success, "reset": reset}
-        self._deliver(peer, {"type": "next_node_idx", **reply})
+        self._SyncObj__lastResponseTime[self._nodes[peer]] = self._clock.now()
 
     def follow_leader(self, peer: str, term: int) -> bool:
         """Treat a leader's other message as a heartbeat. Return False if its term is outdated."""
@@ -345,6 +342,12 @@ class Engine(library.SyncObj):  # type: ignore[misc]
 
     # ---- Private methods that the library calls
 
+    def _checkCommandsToApply(self) -> None:
+        """Do nothing in a tick: `append` has already emptied the library's queue."""
+
+    def _SyncObj__tryLogCompaction(self) -> None:
+        """Do nothing: `snapshotter` compacts the log, without pickle or fork."""
+
     def _SyncObj__connectedToAnyone(self) -> bool:
         self._by_transfer = self.is_taking_over
         return self.may_campaign()
@@ -354,9 +357,10 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         self.replicate()
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        if self._role[0] or self.is_leader:
-            self.commit_index = self.limit_commit(self._commit_before_tick, self.commit_index)
         self._report_role()
+        before, counted = self._commit_before_tick, self._SyncObj__raftCommitIndex
+        if self._role[0] or counted > before:
+            self._SyncObj__raftCommitIndex = self.limit_commit(before, counted)
         self.before_apply()
         super()._SyncObj__applyLogEntries()
         return True  # The library then calls `replicate` if this member is the leader.

@@ -15,7 +15,6 @@ import threading
 from typing import Any
 
 import pysyncobj.syncobj
-from pysyncobj.serializer import SERIALIZER_STATE
 from pysyncobj.version import VERSION
 
 from actors.seams import Randomness
@@ -52,10 +51,6 @@ class _NoPoller:
 
 class _NoSerializer:
     """Turns off the library's pickled snapshots. `snapshotter` and `install` do that work."""
-
-    def checkSerializing(self) -> tuple[int, None]:
-        """Report a snapshot in progress, so that the library never starts another."""
-        return SERIALIZER_STATE.SERIALIZING, None
 
     def getTransmissionData(self, node: object) -> None:
         """Return no data: the engine asks its driver to send the snapshot."""

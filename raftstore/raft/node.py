@@ -245,7 +245,8 @@ class RaftNode:
     def _work(self) -> None:
         if not self.raft.is_leader:
             self._make_durable()
-        self.raft.doTick(0)
+        if self.raft.needs_tick:
+            self.raft.doTick(0)
         self._membership.turn(self.raft)
         self._make_durable()
         if self.raft.has_committed_in_term:

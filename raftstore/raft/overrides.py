@@ -31,11 +31,12 @@ class TruncateOnlyOnConflict(Engine):
     def _on_append(self, peer: str, message: Message) -> None:
         if message["term"] >= self.term:
             previous = Position(message["previous_term"], message["previous_index"])
-            previous, entries = consensus.skip_present(
+            moved, entries = consensus.skip_present(
                 self._wal, self.commit_index, previous, message["entries"]
             )
-            moved = {"previous_term": previous.term, "previous_index": previous.index}
-            message = {**message, **moved, "entries": entries}
+            if moved != previous:
+                start = {"previous_term": moved.term, "previous_index": moved.index}
+                message = {**message, **start, "entries": entries}
             self._has_new_entries = bool(entries)
         super()._on_append(peer, message)
 
