@@ -35,6 +35,8 @@ class Applied:
         self.events: dict[int, list[Event]] = {}
         self.at_s: dict[int, float] = {}
         self.violations: list[str] = []
+        self.replaced: dict[int, tuple[str, list[Event]]] = {}
+        """For each disputed revision: the first member that applied other events, and these."""
 
     @property
     def newest(self) -> int:
@@ -47,6 +49,7 @@ class Applied:
             self.events[revision], self.at_s[revision] = mine, now_s
         elif known != mine:
             self.violations.append(f"{member} applied {mine} as {revision}, others {known}")
+            self.replaced.setdefault(revision, (member, mine))
 
     def states(self) -> list[State]:
         """Keys as of every revision; the state of revision r is at position r."""

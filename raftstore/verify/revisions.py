@@ -22,7 +22,7 @@ def check(
     calls: Sequence[Call], applied: Applied, exempt: Exempt = lambda revision, events: False
 ) -> list[str]:
     """What no order of the calls can explain."""
-    problems = [*applied.violations, *_gaps(applied)]
+    problems = [*_lost_writes(calls, applied), *applied.violations, *_gaps(applied)]
     if problems:
         return problems
     states = applied.states()
@@ -33,6 +33,15 @@ def check(
         *_unexplained(calls, applied, states, claimed, exempt),
         *_real_time(calls, applied),
     ]
+
+
+def _lost_writes(calls: Sequence[Call], applied: Applied) -> Iterator[str]:
+    for call in calls:
+        if call.outcome == "ok" and isinstance(call.op, Put):
+            revision, key = call.result.revision, call.op.key
+            member, events = applied.replaced.get(revision, ("", []))
+            if member and all(event.kv.key != key for event in events):
+                yield f"{member} lost the acknowledged write of {key!r} at revision {revision}"
 
 
 def _gaps(applied: Applied) -> Iterator[str]:

@@ -22,9 +22,9 @@ def _duplicate_apply(original: Any) -> Any:
 
 
 def _lost_event(original: Any) -> Any:
-    def offer(self: Watcher, revision: int, events: Any) -> None:
+    def offer(self: Watcher, revision: int, *rest: Any) -> None:
         if revision % 40:
-            original(self, revision, events)
+            original(self, revision, *rest)
 
     return offer
 
