@@ -134,6 +134,7 @@ ELSEWHERE = {
         "scripts/simulate store --seeds 1..20",
         "scripts/simulate store --seeds 42",
         "scripts/simulate store --seeds 42 --members 3",
+        "scripts/simulate store --seeds 1..30 --without all",
         'scripts/simulate planted --only "watch"',
     ],
     "tests/unit/chaos/test_comparison.py": ["raykube chaos compare RUN OTHER_RUN"],

@@ -70,6 +70,14 @@ def test_a_failure_tells_the_command_that_replays_the_very_same() -> None:
     assert re.search(r"VIOLATION watch from \d+ to \d+: missing", first)
 
 
+@pytest.mark.more
+def test_without_our_overrides_the_library_loses_an_acknowledged_write() -> None:
+    """This is the example of docs/simulation.md. Update both if a change alters the schedule."""
+    report = _simulate(["store", "--seeds", "14", "--without", "all"], hash_seed="1")
+    assert "VIOLATION B lost the acknowledged write of b'key/4' at revision 294" in report
+    assert "replay: scripts/simulate store --seeds 14 --members 3 --without all" in report
+
+
 def _simulate(arguments: list[str], hash_seed: str) -> str:
     done = subprocess.run(
         [sys.executable, "-m", "raftstore.simulation", *arguments],
