@@ -87,6 +87,8 @@ def _failure(error: ActorError) -> CommandError:
 def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:
     """Decide from local files alone. `is_directed`: the user has given --ray-address."""
     if copies.is_primary(folder):
+        if is_directed and copies.offer(folder) is None:
+            return False  # The local cluster of this name has a private Ray head.
         may_have_moved = Path(folder, copies.PLAN).exists() and len(machines.recall(folder)) > 1
         return not may_have_moved or control.is_served(folder)
     if need is Need.COPY and copies.is_maintained(folder):
@@ -95,9 +97,9 @@ def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:
 
 
 def _works_without_ray(folder: str, need: Need) -> bool:
-    if need is Need.START:
-        return False  # Another host may have a newer copy.
-    return copies.is_primary(folder) or (copies.has_replica(folder) and need is not Need.SUPERVISOR)
+    if need is Need.START or copies.offer(folder) is None:
+        return False  # A start needs the newest copy, which another host may have.
+    return copies.is_primary(folder) or need is not Need.SUPERVISOR
 
 
 def _search(name: str, ray_address: str, need: Need) -> _Target:

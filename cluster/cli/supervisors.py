@@ -112,10 +112,9 @@ def newest_copy(
 
 def hosts_of(folder: str, live: Sequence[Machine]) -> list[Machine]:
     """Return the live hosts that may have a copy: all of them, unless this host knows better."""
-    directory = copies.best(folder)
-    if not copies.is_primary(directory):
+    if copies.offer(folder) is None:
         return list(live)
-    known = [each.machine for each in machines.recall(directory)]
+    known = [each.machine for each in machines.recall(copies.best(folder))]
     return [host for host in live if find(host, known) is not None]
 
 

@@ -55,9 +55,16 @@ def version(directory: str) -> Version:
 
 
 def offer(folder: str) -> tuple[Version, bool] | None:
-    """Return the version of this host's newest copy, and whether it is the primary one."""
+    """Return the version of this host's newest copy, and whether it is the primary one.
+
+    A cluster with a private Ray head is never offered, although it may have the same name.
+    """
     directory = best(folder)
-    return (version(directory), directory == folder) if is_primary(directory) else None
+    try:
+        spec = json.loads(Path(directory, SPEC).read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        return None
+    return (version(directory), directory == folder) if spec.get("home") else None
 
 
 def read(folder: str) -> Replica:

@@ -104,6 +104,13 @@ def test_only_reading_commands_trust_a_replica_and_only_while_it_is_maintained(
         assert local(standby) == [Need.COPY]
 
 
+def test_ray_address_never_selects_a_private_cluster_of_the_same_name() -> None:
+    folder = clusters.create("private").folder
+    assert elsewhere.runs_here(folder, Need.END, is_directed=False)
+    assert not elsewhere.runs_here(folder, Need.END, is_directed=True)
+    assert copies.offer(folder) is None
+
+
 def entry(kind: str, ready: bool = True, **facts: Any) -> dict[str, Any]:
     return {"kind": kind, "ready": ready, "phase": "running", "host": B.pin, "facts": facts}
 
