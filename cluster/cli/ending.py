@@ -89,6 +89,8 @@ def _end_elsewhere(
     try:
         ray_host.end_namespace(cluster.name)
         live = ray_host.machines()
+        if not force and any(placement.find(each.machine, live) is None for each in others):
+            end_pods = leaving.halt_pods  # Keep the files, so that a retry works on every host.
         for each in came:
             _end_on(cluster, each, live, leaving.elsewhere, force)
         return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
