@@ -58,7 +58,7 @@ class Repairs:
         self._next_s: dict[tuple[str, ...], float] = {}
 
     def ended(self, spec: ActorSpec, error: str) -> None:
-        """Tell it whenever an actor does not run."""
+        """Report that an actor does not run, or is not ready."""
         for repair in self._known:
             if repair.fits(spec.kind, error):
                 self._due(repair, repair.command(spec))

@@ -102,10 +102,12 @@ class Supervisor:
         *,
         publish: Publish | None = None,
         ended: Ended | None = None,
+        unready: Ended | None = None,
         policy: Policy | None = None,
         permitted: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         """`ended` is called with an actor that does not run, and the cause, before each restart.
+        `unready` is called in the same way after each probe of an actor that is not ready.
 
         `permitted` is awaited before an actor is started or killed for its health: see
         `actors.fencing`.
@@ -116,6 +118,7 @@ class Supervisor:
         self._policy = policy or Policy()
         self._publisher = Publisher(clock, self.picture, publish or (lambda _picture: None))
         self._ended = ended or (lambda _spec, _error: None)
+        self._unready = unready or (lambda _spec, _detail: None)
         self._stopping = False
         self._tasks = Tasks(clock)
         self._charges = {spec.name: _Charge(spec, Supervised(self._policy)) for spec in specs}
@@ -305,7 +308,8 @@ class Supervisor:
                 log.warning("killing %s: %s", charge.spec.name, charge.health.detail)
                 await handle.kill()
                 return
-            ready = charge.health.ready
+            if not (ready := charge.health.ready):
+                self._unready(charge.spec, charge.health.detail)
             await self._clock.sleep(self._policy.probe_period_s if ready else 0.1)
 
     async def _discard(self, charge: _Charge) -> None:

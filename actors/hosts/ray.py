@@ -267,7 +267,8 @@ class SupervisorShell:
             _overridden(plan),
             clock,
             publish=self._publish,
-            ended=self._ended,
+            ended=self._repair,
+            unready=self._repair,
             permitted=partial(self._fence.until, Verdict.ACT) if self._fence else None,
         )
         self._task = self._tasks.run(SUPERVISOR, self._run())
@@ -297,7 +298,7 @@ class SupervisorShell:
         log.warning("stopping all components: a supervisor in another Ray cluster has taken over")
         await self._answer({"verb": "stop"})
 
-    def _ended(self, spec: ActorSpec, error: str) -> None:
+    def _repair(self, spec: ActorSpec, error: str) -> None:
         if self._may_act:
             self._repairs.ended(spec, error)
 

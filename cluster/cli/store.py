@@ -52,6 +52,8 @@ def move_leader(**options: Any) -> None:
 @click.argument("member")
 @click.option("--wait", type=Seconds(), default="5m", show_default=True,
               help="How long copying the data from the others may take.")  # fmt: skip
+@click.option("--if-foreign", is_flag=True, hidden=True,
+              help="Only if the member responds with an id that the store lacks.")  # fmt: skip
 def replace_member(**options: Any) -> None:
     """Copy the data to MEMBER from the others, if its folder is damaged or lost.
 

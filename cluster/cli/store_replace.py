@@ -12,6 +12,7 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -44,13 +45,16 @@ POLL_S = 0.1
 Configure = Callable[[dict[str, Any]], None]
 
 
-def replace_member(name: str, member: str, wait: float) -> None:
+def replace_member(name: str, member: str, wait: float, if_foreign: bool = False) -> None:
     """Raises CommandError."""
     cluster = clusters.load(name)
     places = store_access.places(cluster.folder)
     if member not in places:
         known = ", ".join(places)
         raise CommandError(f"the store has no member named {member}", hint=f"there are: {known}")
+    if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member])):
+        click.echo(f"{member} belongs to the store: there is nothing to replace")
+        return
     progress = Progress()
     moved = None
     if store_moving.is_away(cluster, member):
@@ -92,6 +96,13 @@ def replace_member(name: str, member: str, wait: float) -> None:
     else:
         said = discovery.read(cluster.folder).get(member, {}).get("detail", "")
         click.echo(f"{member} is healthy ({said or 'it answers'}): there is nothing to replace")
+
+
+async def _is_foreign(place: Place, client: StoreClient) -> bool:
+    """Return whether the member responds with an id that a quorum of the store does not know."""
+    known = {member.id for member in (await client.member_list()).members}
+    async with client.member(place.client) as member:
+        return (await member.status()).member_id not in known
 
 
 async def _check_majority(client: StoreClient) -> None:

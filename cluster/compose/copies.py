@@ -93,7 +93,7 @@ def demote(folder: str, term: Term, cluster: str) -> None:
     if spec["home"] == term.host:
         return  # The later term is this host's own, or the hosts share the directory.
     files.replace_json(Path(folder, HOME), {"home": term.host, "network": spec["network"]})
-    for name in (SPEC, PLAN, discovery.FILE_NAME):
+    for name in (SPEC, PLAN, "kubeconfig", discovery.FILE_NAME):
         Path(folder, name).unlink(missing_ok=True)
 
 

@@ -11,6 +11,7 @@ from cluster.compose.cluster_spec import ClusterSpec
 WITHOUT_NODES = ("store", "api-server", "controller-manager", "scheduler", "fleet")
 DAMAGED = ("CorruptLog:", "CorruptSnapshot:", "is not the one that the others know")
 """Parts of the errors of a member whose directory is damaged or was wiped."""
+LEADERLESS_S = 30.0
 
 
 def command(cluster: str, *words: str) -> tuple[str, ...]:
@@ -27,6 +28,9 @@ def repairs(cluster: ClusterSpec) -> Iterator[Repair]:
     if cluster.members > 1:
         replace_member = command(cluster.name, "store", "replace-member", "{name}")
         yield Repair(("store",), DAMAGED, replace_member, home)
+        # After a restore or a move, a wiped member founds another store, which never has a leader.
+        if_foreign = (*replace_member, "--if-foreign")
+        yield Repair(("store",), ("no leader is known",), if_foreign, home, LEADERLESS_S)
     if grace_s := cluster.machine_grace_period_s:
         replace_machine = command(cluster.name, "replace-machine", "{machine}")
         yield Repair(WITHOUT_NODES, (AWAY,), replace_machine, home, grace_s)

@@ -257,4 +257,9 @@ def test_a_backup_is_restored_next_to_its_original_and_onto_other_hosts(tmp_path
         ranges = "--cluster-cidr=10.244.0.0/16", "--service-cluster-ip-range=10.96.0.0/20"
         third.up("--nodes", "auto", "--restore", backup, *ranges)
         assert_serves(third)
+        third.raykube("kill", "store-2", "--hold", "1h")
+        eventually(lambda: "held down" in status(third)["store-2"]["detail"])
+        third.run("rm", "-r", f"{hosts.disk}/home/default/store/store-2")
+        third.raykube("kill", "store-2", "--release")
+        eventually(lambda: is_whole(third, 0), "a wiped member of a restored store", usual_s=180)
         third.raykube("down")

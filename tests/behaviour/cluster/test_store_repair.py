@@ -81,6 +81,8 @@ def test_a_member_whose_directory_was_wiped_is_replaced(cluster: Any) -> None:
         members = json.loads(cluster.raykube("store", "members", "-o", "json").stdout)
         return next(m["id"] for m in members if m["name"] == "store-2" and not m["learner"])
 
+    untouched = cluster.raykube("store", "replace-member", "store-2", "--if-foreign")
+    assert "nothing to replace" in untouched.stdout
     before = member_id()
     cluster.raykube("kill", "store-2", "--hold", "1h")
     eventually(lambda: "held down" in cluster.components()["store-2"]["detail"])
