@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import datetime
 import http.client
 import json
 import pathlib
@@ -15,6 +16,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from patience import eventually, seconds
 
 from actors.tls import client_context
@@ -69,6 +74,8 @@ class Client:
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
     directory, [address] = tmp_path_factory.mktemp("store"), free_addresses(1)
     store, tls = StoreProcesses(directory, 1), make_certificates(directory)
+    with open(tls["ca"], "ab") as trusted:
+        trusted.write(_write_outsider(directory / "outsider"))
     [member] = store.endpoints
     gateway = {"address": address, "endpoints": [member], "member": member, "tls": tls}
     store.configure("m0", gateway=gateway)
@@ -97,6 +104,17 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
             yield from _when_healthy(Client(address, tls))
         finally:
             process.kill()
+
+
+def _write_outsider(path: pathlib.Path) -> bytes:
+    """Write a key and a self-signed certificate of another organization. Return the certificate."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
+    name, day = x509.Name.from_rfc4514_string("CN=root,O=other"), datetime.timedelta(days=1)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, now - day, now + day)
+    certificate = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    path.write_bytes(certificate + private)
+    return certificate
 
 
 def _when_healthy(client: Client) -> Iterator[Client]:
@@ -218,6 +236,15 @@ def test_alarms_make_the_member_unhealthy(ours: Client, alarm: str, ready: int) 
         ours.post("maintenance/alarm", action="DEACTIVATE", alarm=alarm, memberID=1)
     assert [ours.get(path)[0] for path in paths] == [200] * 4
     assert ours.get("/livez?verbose") == (200, b"[+]serializable_read ok\nok\n")
+
+
+def test_a_trusted_certificate_of_another_organization_gets_only_health(ours: Client) -> None:
+    path = str(pathlib.Path(ours.tls["ca"]).with_name("outsider"))
+    outsider = Client(ours.address, {**ours.tls, "cert": path, "key": path})
+    with contextlib.closing(outsider.connection):
+        for route in ("kv/range", "watch", "lease/keepalive", "maintenance/snapshot"):
+            assert outsider.post(route, key=b64("a"))[0] == 403
+        assert (outsider.get("/metrics")[0], outsider.get("/health")[0]) == (403, 200)
 
 
 def test_metrics_have_etcds_names_and_follow_the_store(ours: Client, etcd: Client) -> None:
