@@ -7,7 +7,18 @@ from typing import Any
 from actors.simulation.patching import Patch, replace, several
 from raftstore.member import Member
 from raftstore.raft import consensus, core, engine, node
-from raftstore.simulation.planted.overrides import without
+
+
+def _stock_truncation(original: Any) -> Any:
+    """Treat every repeated entry as a conflict. The check for committed entries stays."""
+
+    def skip_present(log: Any, commit_index: int, previous: Any, entries: Any) -> Any:
+        moved, _ = original(log, commit_index, previous, ())
+        entries = entries[moved.index - previous.index :]
+        original(log, commit_index, moved, [(b"", index, -1) for _, index, _ in entries[:1]])
+        return moved, entries
+
+    return skip_present
 
 
 def _no_read_index(original: Any) -> Any:
@@ -57,7 +68,7 @@ def _short_logs_may_try(original: Any) -> Any:
 
 
 PLANTED: dict[str, Patch] = {
-    "stock truncation": lambda: without(["TruncateOnlyOnConflict"]),
+    "stock truncation": replace(consensus, "skip_present", _stock_truncation),
     "no read index": replace(node.RaftNode, "read_barrier", _no_read_index),
     "reads from the local state": replace(Member, "read", _local_reads),
     "reads before an entry of the own term": replace(
