@@ -74,7 +74,7 @@ def decode(text: bytes, request_type: Any, renamed: Mapping[str, str]) -> Any:
 
 
 def _known(fields: Any, descriptor: Any) -> dict[str, Any]:
-    """Drop unknown fields, as etcd does, and check base64. Raises ValueError.
+    """Drop unknown fields, as etcd does, and check base64 and enums. Raises ValueError.
 
     json_format would skip invalid characters in base64, and `ignore_unknown_fields` would make it
     skip misspelled enum values too. Either would execute a different request than the client's.
@@ -92,6 +92,10 @@ def _known(fields: Any, descriptor: Any) -> dict[str, Any]:
             value = _known(value, field.message_type)
         elif field.type == field.TYPE_BYTES and not _BASE64.fullmatch(str(value)):
             raise ValueError(f"illegal base64 data in the field {name}")
+        elif field.enum_type is not None:
+            items = value if isinstance(value, list) else [value]
+            if any(type(item) not in (str, int) for item in items):
+                raise ValueError(f"expected a name or an integer in the field {name}")
         known[field.name] = value
     return known
 

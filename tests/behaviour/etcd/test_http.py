@@ -144,6 +144,7 @@ def malformed_requests(client: Client) -> Iterator[Any]:
         '{"key":"!"}',
         '{"key":"YQ==","sort_order":"UP"}',
         '{"limit":"x"}',
+        '{"key":"YQ==","sort_order":true}',
     ):
         status, error = client.send("POST", "/v3/kv/range", body)
         yield status, parsed(error)["code"]
