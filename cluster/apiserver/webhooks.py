@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
+import posixpath
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -116,11 +117,11 @@ class WebhookClient:
         if not service:
             parts = urlsplit(config["url"])
             host = str(parts.hostname)
-            path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+            path = _clean(parts.path) + (f"?{parts.query}" if parts.query else "")
             return Endpoint(host, parts.port or HTTPS_PORT, path, host, ca)
         namespace, name = service["namespace"], service["name"]
         host = await self._resolve(namespace, name)
-        path = service.get("path") or "/"
+        path = _clean(service.get("path") or "")
         port = int(service.get("port") or HTTPS_PORT)
         return Endpoint(host, port, path, f"{name}.{namespace}.svc", ca)
 
@@ -191,6 +192,11 @@ class WebhookClient:
         )
         assert isinstance(connection, Connection)
         return connection
+
+
+def _clean(path: str) -> str:
+    """Normalize a path as client-go does. envtest registers its webhooks at `//path`."""
+    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def _ca(bundle: str) -> str:

@@ -127,7 +127,7 @@ def _bracket(inner: str) -> Step:
 
 def _element(part: str) -> Step:
     if len(part) > 1 and part[0] in "'\"" and part[-1] == part[0]:
-        return _child(part[1:-1])
+        return _child(part[1:-1].replace("\\.", "."))
     numbers = part.split(":")
     if not 1 <= len(numbers) <= 3 or not all(re.fullmatch(r"-?\d*", n) for n in numbers):
         raise PathError(f"invalid array index {part!r}")

@@ -96,9 +96,11 @@ def not_found(resource: Named, name: str) -> ApiError:
     return _with_details(404, "NotFound", "not found", resource, name)
 
 
-def already_exists(resource: Named, name: str) -> ApiError:
-    """409: an object of that name is there already."""
-    return _with_details(409, "AlreadyExists", "already exists", resource, name)
+def already_exists(resource: Named, name: str, *, is_terminating: bool = False) -> ApiError:
+    """409: an object with that name exists."""
+    prefix = "object is being deleted: " if is_terminating else ""
+    message = f'{prefix}{_text(resource)} "{name}" already exists'
+    return failure(409, "AlreadyExists", message, _details(resource, name))
 
 
 STALE = (

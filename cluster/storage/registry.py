@@ -258,7 +258,13 @@ class Registry:
         existing, *claimed = responses
         assert isinstance(existing, RangeResult)
         if existing.kvs:
-            raise status.already_exists(self.resource, name)
+            stored = existing.kvs[0].value
+            is_terminating = (
+                b'"deletionTimestamp"' in stored
+                and "deletionTimestamp"
+                in ((await offload.compute(encoding.decode, stored))["metadata"])
+            )
+            raise status.already_exists(self.resource, name, is_terminating=is_terminating)
         self._refuse_taken(name, self.strategy.claims(pristine), wanted, claimed)
         return None
 

@@ -16,6 +16,7 @@ from cluster.machinery.status import ApiError
 
 CRONJOBS, JOBS = "cronjobs.batch", "jobs.batch"
 SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+MAX_MISSED = 100
 MARGIN_S = 0.1
 """Looked at again this long after the time, as upstream's nextScheduleDelta."""
 
@@ -95,6 +96,12 @@ class CronJobController(Controller):
         now_s = self.clock.wall()
         due_s = due_at_s(cronjob, schedule, zone, now_s)
         if due_s is not None:
+            if has_missed_many(cronjob, schedule, zone, now_s):
+                message = (
+                    "too many missed start times. Set or decrease .spec.startingDeadlineSeconds"
+                    " or check clock skew"
+                )
+                self.events.event(cronjob, "Warning", "TooManyMissedTimes", message)
             await self._start(cronjob, status, due_s, zone, now_s)
         following_s = cron_times.next_after(schedule, now_s, zone)
         if following_s is None:
@@ -175,13 +182,24 @@ def zone_of(spec: Object) -> tzinfo:
 
 
 def due_at_s(cronjob: Object, schedule: cron.Schedule, zone: tzinfo, now_s: float) -> float | None:
-    """The latest time that has come since the last one that was started (pure)."""
+    """Return the most recent scheduled time for which no Job has been started."""
+    return cron_times.last_between(schedule, _earliest_s(cronjob, now_s), now_s, zone)
+
+
+def has_missed_many(cronjob: Object, schedule: cron.Schedule, zone: tzinfo, now_s: float) -> bool:
+    """Estimate from the first interval, as upstream does, whether many runs were missed."""
+    first_s = cron_times.next_after(schedule, _earliest_s(cronjob, now_s), zone)
+    second_s = first_s and cron_times.next_after(schedule, first_s, zone)
+    return bool(first_s and second_s and (now_s - first_s) / (second_s - first_s) >= MAX_MISSED)
+
+
+def _earliest_s(cronjob: Object, now_s: float) -> float:
     last = (cronjob.get("status") or {}).get("lastScheduleTime")
     earliest_s = meta.parse_time(last or cronjob["metadata"]["creationTimestamp"])
     deadline_s = cronjob["spec"].get("startingDeadlineSeconds")
     if deadline_s is not None:
         earliest_s = max(earliest_s, now_s - float(deadline_s))
-    return cron_times.last_between(schedule, earliest_s, now_s, zone)
+    return earliest_s
 
 
 def job_of(cronjob: Object, due_s: float, zone: tzinfo) -> Object:

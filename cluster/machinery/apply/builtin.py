@@ -9,7 +9,7 @@ from cluster.machinery import schema as tables
 from cluster.machinery.apply.schema import ANY, LEAF, ListType, MapType, Object, Type
 
 _KEY_DEFAULTS = {"protocol": "TCP"}
-"""Keys of lists that have a default: a port without a protocol is a TCP port."""
+"""The defaults of list keys: a port without a protocol is a TCP port."""
 
 
 _structs: dict[str, MapType] = {}
@@ -57,6 +57,8 @@ def _field(field: tables.Field) -> Type:
         if field.list_type == "map":
             keys = field.list_map_keys
             defaults = {k: v for k, v in _KEY_DEFAULTS.items() if k in keys}
+            if field.element.endswith(".LocalObjectReference"):
+                defaults["name"] = ""
             return ListType(_of(field.element), keys, defaults)
         return ListType(LEAF) if field.list_type == "set" else LEAF
     return LEAF if field.map_type == "atomic" else _of(field.type)

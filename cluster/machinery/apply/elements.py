@@ -38,7 +38,7 @@ def key(item: Mapping[str, Any], names: Sequence[str], defaults: Mapping[str, An
             return _one_key(names[0], only)
     found = {}
     for name in names:
-        known = item.get(name, defaults.get(name))
+        known = defaults.get(name) if item.get(name) is None else item[name]
         if known is not None:
             found[name] = known
     if not found:

@@ -16,6 +16,8 @@ from cluster.machinery.apply.walking import items_of
 def merge(live: Any, config: Any, kind: Type) -> Any:
     """The live value with the configuration's on top."""
     found = resolve(kind, config)
+    if config is None and live and isinstance(resolve(kind, live), MapType | ListType):
+        return live  # Null names no entries. `prune` removes those that this manager had applied.
     if resolve(kind, live) is not found:
         return config
     if isinstance(found, MapType):

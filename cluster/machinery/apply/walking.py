@@ -100,8 +100,9 @@ def _compare_values(
     """Two values that differ, at an element of what `changed` and `removed` describe."""
     one, other = resolve(kind, before), resolve(kind, after)
     if one is not other:
-        changed[element] = added(after, kind)
         gone = {e: node for e, node in added(before, kind).items() if e != SELF}
+        if after is not None or not gone:  # Null in place of a map or list only removes entries.
+            changed[element] = added(after, kind)
         if gone:
             removed[element] = gone
         return

@@ -45,14 +45,14 @@ _PREDICATES = {"all": "_&&_", "exists": "_||_", "exists_one": "_?_:_", "filter":
 class Checked:
     """What the checker found out. `names`: the variables that identifiers and paths mean.
 
-    `constants` are names that mean a type; `functions` the overloads that fit a call, with
-    `namespaced` for those whose target is part of the function's name.
+    `constants` are type names and `has(variables.x)`; `functions` the overloads that fit a call,
+    with `namespaced` for those whose target is part of the function's name.
     """
 
     root: Node
     types: dict[Node, Type] = field(default_factory=dict)
     names: dict[Node, str] = field(default_factory=dict)
-    constants: dict[Node, TypeValue] = field(default_factory=dict)
+    constants: dict[Node, TypeValue | bool] = field(default_factory=dict)
     functions: dict[Node, Sequence[Overload]] = field(default_factory=dict)
     namespaced: set[Node] = field(default_factory=set)
 
@@ -158,6 +158,9 @@ class _Checker:
             found = self.named(node, name) if "." in name else None
             if found is not None:
                 return found
+        if node.test and f"{self.path(node.operand)}.{node.field}" in self.variables:
+            self.checked.constants[node] = True  # A policy's `variables` always has its fields.
+            return BOOL
         operand = self.visit(node.operand)
         through = operand.name == "optional_type"
         found = self.field(node, operand.params[0] if through else operand)

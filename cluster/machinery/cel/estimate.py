@@ -150,6 +150,8 @@ class _Estimator:
         if node.function == "_?_:_":
             chosen, other = self.size(node.args[1]), self.size(node.args[2])
             return Range(min(chosen.least, other.least), max(chosen.most, other.most))
+        if node.function == "string" and self.checked.types[node.args[0]].name != "bytes":
+            return Range(0, MAX_COST)  # Upstream has no estimate for the length of this result.
         overloads = self.checked.functions.get(node, ())
         if not overloads or any(o.size is None for o in overloads):
             return None

@@ -10,7 +10,7 @@ from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.scale import at
 from cluster.machinery.status import Cause
 from cluster.machinery.strategy import Strategy, keep
-from cluster.machinery.structural import values
+from cluster.machinery.structural import defaulting, values
 from cluster.machinery.structural.embedded import validate_embedded
 from cluster.machinery.structural.expressions import Rules
 from cluster.machinery.validation import metadata
@@ -42,6 +42,9 @@ class CustomStrategy(Strategy):
         super().prepare_create(obj)
         if self.has_status:
             del obj["status"]
+            status = self._structural.properties.get("status")
+            if status is not None and status.has_default:  # Every read adds it, so show it now.
+                defaulting.apply(obj, self._structural)
 
     def prepare_status(self, new: Object, old: Object) -> None:
         """A write to `/status` changes nothing else, not even labels."""

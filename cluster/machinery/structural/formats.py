@@ -18,7 +18,7 @@ _LONG_DURATION = re.compile(
     r"(\d+)\s*(?:ns|nanos?|nanoseconds?|us|µs|micros?|microseconds?|ms|millis?|milliseconds?|s|secs?"
     r"|seconds?|m|mins?|minutes?|h|hr|hours?|d|days?|w|wk|weeks?)"
 )
-_TIME = re.compile(r"\d{4}-\d{2}-\d{2}[Tt ]\d{2}:\d{2}:\d{2}([.,]\d+)?([zZ]|[+-]\d{2}:\d{2})?")
+_TIME = re.compile(r"\d{4}-\d{2}-\d{2}[Tt]\d{2}:\d{2}:\d{2}([.,]\d+)?([zZ]|[+-]\d{2}:\d{2})")
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
                    r"(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*\.?")  # fmt: skip
 _MAC = re.compile(
@@ -55,7 +55,7 @@ def is_time(value: str) -> bool:
     """RFC 3339, as go-openapi's date-time reads it."""
     if not _TIME.fullmatch(value):
         return False
-    return _parses(datetime.fromisoformat, value[:19].replace("t", "T").replace(" ", "T"))
+    return _parses(datetime.fromisoformat, value[:19].replace("t", "T"))
 
 
 def is_duration(value: str) -> bool:

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from cluster.controllers.workloads import job_indexes, job_status
-from cluster.controllers.workloads.cronjob import beyond_history, due_at_s, job_of
+from cluster.controllers.workloads.cronjob import beyond_history, due_at_s, has_missed_many, job_of
 from cluster.controllers.workloads.job import may_have
 from cluster.controllers.workloads.job_policies import failure_verdict, success_message
 from cluster.controllers.workloads.job_view import FINALIZER, View, backoff_s
@@ -201,6 +201,12 @@ def make_cronjob(last=None, **spec):
         "spec": {"schedule": "* * * * *", "jobTemplate": template, **spec},
         "status": {"lastScheduleTime": last} if last else {},
     }
+
+
+def test_more_than_a_hundred_missed_times_are_many():
+    minutely, cronjob = cron.parse("* * * * *"), make_cronjob("2026-01-01T00:00:00Z")
+    assert not has_missed_many(cronjob, minutely, UTC, at("2026-01-01T01:40:59+00:00"))
+    assert has_missed_many(cronjob, minutely, UTC, at("2026-01-01T01:41:00+00:00"))
 
 
 def test_of_many_missed_times_only_the_last_is_due_and_not_beyond_the_deadline():

@@ -1,0 +1,162 @@
+"""Requests for which we once responded differently from kube-apiserver 1.36."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from api_fixture import RunningApi
+from patience import eventually
+from webhook_fixture import WebhookServer
+
+Object = dict[str, Any]
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+LAMPS = "/apis/ex.test/v1/namespaces/default/lamps"
+CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
+TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
+
+
+def definition(plural: str, properties: Object, **version: Any) -> Object:
+    schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+    return {
+        "metadata": {"name": f"{plural}.ex.test"},
+        "spec": {
+            "group": "ex.test",
+            "scope": "Namespaced",
+            "names": {"plural": plural, "kind": plural[:-1].title()},
+            "versions": [
+                {"name": "v1", "served": True, "storage": True, "schema": schema, **version}
+            ],
+        },
+    }
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
+    running = RunningApi(tmp_path_factory.mktemp("api"))
+    strings = {"type": "string"}
+    properties = {
+        "tags": {"type": "object", "additionalProperties": strings},
+        "colours": {"type": "array", "items": strings, "x-kubernetes-list-type": "set"},
+        "since": {"type": "string", "format": "date-time"},
+        "status": {
+            "type": "object",
+            "default": {"observed": -1},
+            "properties": {"observed": {"type": "integer"}},
+        },
+    }
+    column = {"name": "Team", "type": "string", "jsonPath": ".metadata.labels['ex\\.test/team']"}
+    lamps = definition(
+        "lamps", properties, subresources={"status": {}}, additionalPrinterColumns=[column]
+    )
+    try:
+        assert running.json("POST", DEFINITIONS, lamps)[0] == 201
+        eventually(lambda: running.json("GET", LAMPS)[0] == 200)
+        yield running
+    finally:
+        running.close()
+
+
+def lamp(name: str, **fields: Any) -> Object:
+    return {"apiVersion": "ex.test/v1", "kind": "Lamp", "metadata": {"name": name}, **fields}
+
+
+def apply(api: RunningApi, path: str, manager: str, obj: Object) -> Object:
+    target = f"{path}/{obj['metadata']['name']}?fieldManager={manager}"
+    code, applied = api.json("PATCH", target, obj, Content_Type="application/apply-patch+yaml")
+    assert code in (200, 201), applied["message"]
+    return applied
+
+
+@pytest.mark.parametrize(("field", "value"), [("tags", {"x": "1"}), ("colours", ["red"])])
+def test_applying_null_removes_only_the_own_entries(
+    api: RunningApi, field: str, value: Any
+) -> None:
+    apply(api, LAMPS, "first", lamp(field, **{field: value}))
+    assert apply(api, LAMPS, "second", lamp(field, **{field: None}))[field] == value
+    assert not apply(api, LAMPS, "first", lamp(field, **{field: None})).get(field)
+
+
+def test_the_response_to_a_create_has_the_default_status(api: RunningApi) -> None:
+    _, created = api.json("POST", LAMPS, lamp("default", status={"observed": 5}))
+    assert created["status"] == {"observed": -1}
+
+
+@pytest.mark.parametrize(
+    ("since", "code"),
+    [("2026-01-01T10:00:00Z", 201), ("2026-01-01 10:00:00Z", 422), ("2026-01-01T10:00:00", 422)],
+)
+def test_a_date_time_needs_the_separator_and_a_zone(api: RunningApi, since: str, code: int) -> None:
+    assert api.json("POST", f"{LAMPS}?dryRun=All", lamp("time", since=since))[0] == code
+
+
+def test_a_printer_column_may_escape_dots_in_brackets(api: RunningApi) -> None:
+    metadata = {"name": "team", "labels": {"ex.test/team": "red"}}
+    api.json("POST", LAMPS, lamp("", metadata=metadata))
+    assert api.json("GET", f"{LAMPS}/team", Accept=TABLE)[1]["rows"][0]["cells"] == ["team", "red"]
+
+
+def test_service_accounts_have_no_column_for_secrets(api: RunningApi) -> None:
+    _, table = api.json("GET", "/api/v1/serviceaccounts", Accept=TABLE)
+    assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Age"]
+
+
+def test_a_conflict_with_a_terminating_object_says_so(api: RunningApi) -> None:
+    held = {"metadata": {"name": "held", "finalizers": ["ex.test/hold"]}}
+    held["data"] = {"deletionTimestamp": "only a key"}
+    api.json("POST", CONFIG_MAPS, held)
+    message = 'configmaps "held" already exists'
+    assert api.json("POST", CONFIG_MAPS, held)[1]["message"] == message
+    api.json("DELETE", f"{CONFIG_MAPS}/held")
+    assert (
+        api.json("POST", CONFIG_MAPS, held)[1]["message"] == f"object is being deleted: {message}"
+    )
+
+
+def test_a_pull_secret_without_a_name_can_be_applied(api: RunningApi) -> None:
+    spec = {"imagePullSecrets": [{"name": None}], "containers": [{"name": "m", "image": "a"}]}
+    template = {"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "nameless"}}
+    template["template"] = {"spec": spec}
+    applied = apply(api, "/api/v1/namespaces/default/podtemplates", "chart", template)
+    assert [entry["manager"] for entry in applied["metadata"]["managedFields"]] == ["chart"]
+
+
+@pytest.mark.parametrize(("name", "code"), [("wanted", 201), ("unknown", 422)])
+def test_a_policy_may_test_for_a_variable(api: RunningApi, name: str, code: int) -> None:
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["pods"]}
+    spec = {
+        "matchConstraints": {"resourceRules": [rule]},
+        "variables": [{"name": "wanted", "expression": "object.spec"}],
+        "validations": [{"expression": f"has(variables.{name})"}],
+    }
+    path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies?dryRun=All"
+    assert api.json("POST", path, {"metadata": {"name": "has"}, "spec": spec})[0] == code
+
+
+def test_a_message_with_a_converted_number_has_no_cost_bound(api: RunningApi) -> None:
+    rule = {"rule": "self > 0", "messageExpression": "'got ' + string(self)"}
+    counts = definition("counts", {"size": {"type": "integer", "x-kubernetes-validations": [rule]}})
+    code, rejection = api.json("POST", DEFINITIONS, counts)
+    assert code == 422
+    assert "estimated messageExpression cost exceeds budget" in rejection["message"]
+
+
+def test_the_path_of_a_webhook_is_cleaned(api: RunningApi) -> None:
+    server = WebhookServer(api.authority)
+    server.answers["validate"] = lambda request: {"allowed": False}
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["*"], "resources": ["secrets"]}
+    webhook = {
+        "name": "slashes.ex.test",
+        "clientConfig": server.client_config("/validate/"),
+        "rules": [rule],
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+    secrets, secret = "/api/v1/namespaces/default/secrets?dryRun=All", {"metadata": {"name": "s"}}
+    try:
+        api.json("POST", path, {"metadata": {"name": "slashes"}, "webhooks": [webhook]})
+        eventually(lambda: "denied the request" in api.json("POST", secrets, secret)[1]["message"])
+    finally:
+        server.close()
