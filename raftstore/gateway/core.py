@@ -85,7 +85,9 @@ class Core:
 
     async def execute(self, asker: Asker, op: Op, serializable: bool = False) -> Any:
         """Return the result of an operation. The local member serves serializable reads."""
-        return wire.decode_result(op, await whole(await self._send(asker, op, serializable)))
+        result = wire.decode_result(op, await whole(await self._send(asker, op, serializable)))
+        self._revision = max(self._revision, result.revision)
+        return result
 
     async def respond(
         self, asker: Asker, op: Op, encode: Callable[[Any], Any], serializable: bool = False

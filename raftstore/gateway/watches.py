@@ -259,6 +259,7 @@ class _Watch:
         finally:
             self.created.set()
             self._stream.ended(self._id)
+            del self.task  # The traceback of a cancelled task refers to this watch.
 
     async def _tell(self, batch: WatchBatch) -> None:
         await self._tell_created(batch.revision)
