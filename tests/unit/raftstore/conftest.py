@@ -121,7 +121,7 @@ class SimulatedMember:
         self.applied: list[bytes] = []
         self.removed = False
         self.snapshots_wanted: list[str] = []
-        self.wal = Wal.open(disk, f"/{name}/wal")
+        self.wal = Wal.open(disk, f"/{name}/wal", 64 << 10)  # Each sync copies the segment.
         self.raft = Raft(
             name,
             Configuration.of({member: Peer((member,), member) for member in cluster.founders}),
