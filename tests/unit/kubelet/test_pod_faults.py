@@ -7,11 +7,16 @@ import os
 import shutil
 import signal
 import time
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from fault_rig import RUNTIMES, FaultyPod, needs_root, with_pod
 from kubelet_rig import Rig
 from patience import comes_true, eventually
+
+from cluster.kubelet.faults.helpers.freezer import Freezer
 
 pytestmark = needs_root
 TICKING = ("sh", "-c", "while :; do echo tick; sleep 0.02; done")
@@ -80,6 +85,21 @@ def test_a_paused_pod_does_not_run_and_can_be_deleted(rig: Rig, runtime: str) ->
         await pod.nothing_is_left()
 
     with_pod(rig, test, runtime)
+
+
+def test_a_freeze_that_stays_incomplete_is_repeated(tmp_path: Path) -> None:
+    state = tmp_path / "freezer.state"
+    state.touch()
+    (tmp_path / "cgroup.procs").write_text("7\n8\n")
+    target: Any = SimpleNamespace(record={"freezer": str(tmp_path)}, is_dying=lambda: False)
+    freezer = Freezer(target)
+    freezer.apply({})
+    freezer._unconfirmed = {"pause"}
+    state.write_text("FREEZING")
+    freezer.tick()
+    assert (state.read_text(), freezer.observed) == ("FROZEN", {})
+    freezer.tick()
+    assert freezer.observed == {"pause": {"processes frozen": 2}}
 
 
 def test_a_pause_ends_when_its_helper_or_the_kubelet_is_gone(rig: Rig) -> None:

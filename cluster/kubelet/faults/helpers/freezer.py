@@ -37,6 +37,9 @@ class Freezer(serving.Effect):
             processes = len(self._read("cgroup.procs"))
             while self._unconfirmed:
                 self.observed[self._unconfirmed.pop()]["processes frozen"] += processes
+        elif "FREEZING" in state:
+            # With v1, a freeze that races with a fork stays incomplete until it is repeated.
+            self._set(frozen=True)
 
     def close(self) -> None:
         with contextlib.suppress(OSError):
