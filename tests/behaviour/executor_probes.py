@@ -298,9 +298,11 @@ class Prober:
             await asyncio.sleep(0.01)
         await self.runtime.end(spec.container_id, 120)
         self.results["stop signal"] = " ".join(await self.finish(spec)), "up note hup term exit 7"
-        deaf = await self.start(["sleep", "1000"])
+        deaf = await self.start(["sh", "-c", "echo up; exec sleep 1000"])
+        while not self.log(deaf):  # A signal that reaches `runc init` makes it exit with 2.
+            await asyncio.sleep(0.01)
         await self.runtime.end(deaf.container_id, 0.2)
-        self.results["grace period"] = " ".join(await self.finish(deaf)), "exit 137"
+        self.results["grace period"] = " ".join(await self.finish(deaf)), "up exit 137"
 
     async def run(self) -> None:
         await self.runtime.run_pod(self.sandbox)
