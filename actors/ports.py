@@ -75,7 +75,11 @@ def is_free(address: str, port: int) -> bool:
 
 def is_this_host(pin: str) -> bool:
     """Return whether a component with this `Machine.pin` runs on the host of this process."""
-    address = Machine.pinned(pin).address
+    return is_local(Machine.pinned(pin).address)
+
+
+def is_local(address: str) -> bool:
+    """Return whether this host has the IP address."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
             probe.bind((address, 0))

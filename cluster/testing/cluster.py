@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import socket
 import subprocess
 import tempfile
 import threading
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
 from urllib.parse import quote, urlencode
 
+from actors import ports
 from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from actors.seams import system_seams
@@ -274,7 +274,7 @@ class Cluster:
             slices = self.list("endpointslices", place, f"kubernetes.io/service-name={name}")
         on_loopback = self._server.partition("//")[2].startswith("127.")
         return service_address.choose(
-            service, port, nodes, slices, _is_local, api_is_on_loopback=on_loopback
+            service, port, nodes, slices, ports.is_local, api_is_on_loopback=on_loopback
         )
 
     # ---- namespaces, faults, kubectl
@@ -373,15 +373,6 @@ def _serve(loop: asyncio.AbstractEventLoop, client: Client) -> None:
     loop.run_forever()
     loop.run_until_complete(client.close())
     loop.close()
-
-
-def _is_local(address: str) -> bool:
-    try:
-        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
-            probe.bind((address, 0))
-    except OSError:
-        return False
-    return True
 
 
 async def _patiently(call: Callable[[], Coroutine[Any, Any, T]]) -> T:
