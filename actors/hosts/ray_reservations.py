@@ -72,6 +72,7 @@ class HostReservations:
         self._node_id = str(ray.get_runtime_context().get_node_id())
         self._address = str(ray.util.get_node_ip_address())
         self._calls = _Calls()
+        self._worker_anchor: object = None
 
     async def total(self) -> Bundle:
         nodes = await self._calls.run(ray.nodes)
@@ -122,13 +123,19 @@ class HostReservations:
         def ask() -> str:
             inside = PlacementGroupSchedulingStrategy(_handle(group), 0)
             task = _GPU_TASK.options(scheduling_strategy=inside).remote()
-            return str(ray.get(task, timeout=_WORKER_S))
+            device, self._worker_anchor = ray.get(task, timeout=_WORKER_S)
+            return str(device)
 
         return await self._calls.run(ask, _WORKER_S + _CALL_S)
 
 
-def _gpu_id() -> str:
-    return str(ray.get_gpu_ids()[0])
+def _gpu_id() -> tuple[str, object]:
+    """Return the ID of this task's GPU, and a reference to an object that this worker owns.
+
+    Ray stops the idle workers of a finished job, such as the one that ran `raykube up`, unless they
+    own an object. While the caller keeps the reference, the next GPU pod needs no new process.
+    """
+    return str(ray.get_gpu_ids()[0]), ray.put(None)
 
 
 _GPU_TASK = ray.remote(num_cpus=0, num_gpus=1, max_calls=0)(_gpu_id)  # 0: Ray reuses the worker.
