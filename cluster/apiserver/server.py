@@ -62,7 +62,7 @@ from cluster.http import component_metrics, zpages
 from cluster.http.listener import HttpListener
 from cluster.http.messages import Request, Response
 from cluster.http.zpages import ZPages
-from cluster.machinery import keys, resources
+from cluster.machinery import feature_gates, keys, resources
 from cluster.machinery.builtin import table
 from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import definition
@@ -120,6 +120,8 @@ class ApiServer:
     async def start(self, seams: Seams, config: Config) -> None:
         """Listen at once; /readyz tells when the store and the caches are there."""
         settings = self._settings = component_settings.read(ApiServerSettings, config)
+        for warning in feature_gates.check(settings.feature_gates or {}, whole_cluster=False):
+            log.warning("%s", warning)
         self._seams, self._tasks = seams, Tasks(seams.clock)
         self._draining = asyncio.Event()
         store = await self._open_store(seams, settings)
@@ -214,9 +216,10 @@ class ApiServer:
         )
         leases = SharedLeases(store, seams, settings.event_ttl_s)
         guard = NamespaceGuard(store, caches["/registry/namespaces/"])
+        gated = feature_gates.disabled_admission_plugins(settings.feature_gates or {})
         plugins = selection.read(
-            settings.enable_admission_plugins,
-            settings.disable_admission_plugins,
+            [name for name in settings.enable_admission_plugins if name not in gated],
+            [*settings.disable_admission_plugins, *gated],
             settings.admission_control_config_file,
         )
         counted = "ResourceQuota" in plugins.names

@@ -78,6 +78,8 @@ class ApiServerSettings:
     """As upstream's flag."""
     runtime_config: Sequence[str] = ()
     """Beta versions to serve, such as `admissionregistration.k8s.io/v1beta1`."""
+    feature_gates: Mapping[str, bool] | None = None
+    """Kubernetes' feature gates by name. An unsupported value is an error."""
     max_requests_inflight: Annotated[int, POSITIVE] = SEATS
     """The seats that priority levels share."""
     default_toleration_s: int = 300

@@ -148,11 +148,11 @@ SUBRESOURCES = frozenset(
 
 
 def served(versions: Sequence[str] = ()) -> tuple[Resource, ...]:
-    """The resources that are kept, in the order of the table, with what is served of each.
+    """Return the stored resources in the table's order, each with its served subresources.
 
-    `versions`: what is to be served besides the stable ones, as in an apiVersion.
+    `versions` adds beta APIs, each as `GROUP/VERSION` or `GROUP/VERSION/RESOURCE`.
     """
-    more = (name for name in OPTIONAL if name.rpartition("/")[0] in versions)
+    more = (name for name in OPTIONAL if name in versions or name.rpartition("/")[0] in versions)
     return tuple(_trimmed(name) for name in (*SERVED, *more))
 
 
