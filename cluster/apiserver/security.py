@@ -29,7 +29,12 @@ from cluster.apiserver.authn.x509 import CertificateAuthenticator, subject_of
 from cluster.apiserver.authz import configuration as authorization
 from cluster.apiserver.authz import rbac
 from cluster.apiserver.authz.attributes import Authorizer
-from cluster.apiserver.authz.chain import AlwaysAllowedPaths, AuthorizerChain, Superusers
+from cluster.apiserver.authz.chain import (
+    CONSTANT_MODES,
+    AlwaysAllowedPaths,
+    AuthorizerChain,
+    Superusers,
+)
 from cluster.apiserver.authz.configuration import Own
 from cluster.apiserver.authz.escalation import EscalationCheck
 from cluster.apiserver.authz.node import NodeAuthorizer
@@ -118,8 +123,13 @@ def _authorizers(
     """Fills the chain, as settings or a file say; the file, if there is one."""
     path, webhook = settings.authorization_config, settings.authorization_webhook
     if not path:
-        more = [WebhookAuthorizer(seams, webhook)] if webhook else []
-        chain.replace([*FIRST, *own.values(), *more])
+        more = {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
+        known: dict[str, Authorizer] = {**own, **more, **CONSTANT_MODES}
+        modes = settings.authorization_modes or [*own, *more]
+        if unknown := [mode for mode in modes if mode not in known]:
+            text = f"authorization mode {unknown[0]} is not available"
+            raise ValueError(f"{text}; use {', '.join(known)}, or Webhook with its kubeconfig")
+        chain.replace([*FIRST, *(known[mode] for mode in modes)])
         return []
     if webhook:
         text = "authorization_config and authorization_webhook are mutually exclusive"

@@ -97,10 +97,13 @@ ENDPOINT_S = 0.05
 
 
 class ApiServer:
-    """One API server. `store` is for tests; otherwise the addresses in the config are dialled."""
+    """One API server. Without `store`, it connects to the members in its settings.
 
-    def __init__(self, store: Store | None = None) -> None:
-        self._given_store = store
+    /healthz and /readyz also fail for as long as `startup_check` returns a problem.
+    """
+
+    def __init__(self, store: Store | None = None, startup_check: health.Check = str) -> None:
+        self._given_store, self._startup_check = store, startup_check
         self._client: StoreClient | None = None
         self._listener: HttpListener | None = None
         self._feed: Feed | None = None
@@ -110,7 +113,7 @@ class ApiServer:
         self._tasks = Tasks()
         self.address: str | None = None
         self._store_problem = "not asked yet"
-        self._bootstrapped = False
+        self.bootstrapped = False
         self._leaving = False
         self._has_joined = False
         self._encrypted: encryption.EncryptedStore | None = None
@@ -403,7 +406,7 @@ class ApiServer:
         while True:
             delay_s = REFRESH_S
             try:
-                if not self._bootstrapped:
+                if not self.bootstrapped:
                     address = self._allocator.first_address
                     cidr, dns = self._settings.service_cidr, self._settings.name_servers
                     await bootstrap.ensure(self._served, address, self._listener.port, cidr, dns)
@@ -415,13 +418,13 @@ class ApiServer:
                         cluster_info.ensure(self._served["v1/configmaps"], self._settings),
                         self._legacy.begin(),
                     )
-                    self._bootstrapped = True
+                    self.bootstrapped = True
                 await self._membership.refresh()
                 await dangling.refresh()
                 await identity.refresh()
             except (ApiError, StoreError) as error:
                 log.info("waiting for the store: %s", error)
-                delay_s = REFRESH_S if self._bootstrapped else 0.1
+                delay_s = REFRESH_S if self.bootstrapped else 0.1
             except Exception as error:  # the server's own objects could not be kept up to date
                 self._tasks.failed("bootstrap", error)
             await self._seams.clock.sleep(delay_s)
@@ -433,7 +436,7 @@ class ApiServer:
             "etcd": lambda: self._store_problem,
             "kms-providers": lambda: self._encrypted.rules.problem if self._encrypted else "",
             "informer-sync": lambda: "" if self._following() else "the caches are loading",
-            "bootstrap": lambda: "" if self._bootstrapped else "not finished",
+            "bootstrap": lambda: self._startup_check() if self.bootstrapped else "not finished",
             "autoregister": lambda: "" if self._aggregation.registered else "not finished",
             "shutdown": lambda: "process is shutting down" if self._leaving else "",
         }

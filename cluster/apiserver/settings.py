@@ -60,6 +60,8 @@ class ApiServerSettings:
     """Whether requests without a user get an answer; they do unless it is false."""
     authentication_config: str = ""
     """File of an AuthenticationConfiguration, instead of the two above."""
+    authorization_modes: Sequence[str] = ()
+    """As upstream's `authorization-mode`, without ABAC. By default Node, RBAC and the webhook."""
     authorization_webhook: Section | None = None
     """Who is asked after RBAC: `kubeconfig`, `timeout_s`, `allowed_ttl_s`, `other_ttl_s`."""
     authorization_config: str = ""

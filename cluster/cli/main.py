@@ -15,6 +15,7 @@ from actors.version import VERSION
 from cluster.cli import limits
 from cluster.cli.certificates import certificates
 from cluster.cli.chaos import chaos
+from cluster.cli.envtest import envtest
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
 from cluster.cli.hosts import hosts
 from cluster.cli.image import image
@@ -320,6 +321,7 @@ def take_over(name: str) -> None:
 
 cli.add_command(certificates)
 cli.add_command(chaos)
+cli.add_command(envtest)
 cli.add_command(store)
 cli.add_command(testing)
 cli.add_command(nodes)

@@ -58,7 +58,10 @@ class ClientConfig:
             return None
         with tempfile.TemporaryDirectory() as folder:
             files = {name: _as_file(getattr(self, name), name, folder) for name in _FILES}
-            return client_context(files)
+            context = client_context(files)
+        # As in Go, every certificate in `ca` is trusted, even if it is the server's own.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
 
     def load_certificate(self, context: ssl.SSLContext) -> None:
         """Have a context show the client's certificate, if there is one."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import orjson
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
@@ -72,10 +73,11 @@ def verifying_key(key: PublicKey) -> VerifyingKey:
 
 
 def public_keys(pem: bytes) -> list[VerifyingKey]:
-    """Of a PEM file that holds a public or a private key."""
+    """Return the key of a PEM file that holds a public key, a private key or a certificate."""
     if b"PRIVATE KEY" in pem:
         return [SigningKey(pem).public]
-    key = serialization.load_pem_public_key(pem)
+    certificate = x509.load_pem_x509_certificate(pem) if b"BEGIN CERTIFICATE" in pem else None
+    key = certificate.public_key() if certificate else serialization.load_pem_public_key(pem)
     if not isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
         raise ValueError("tokens are verified with an RSA or an elliptic curve key")
     return [verifying_key(key)]

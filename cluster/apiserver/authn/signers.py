@@ -56,7 +56,8 @@ class OwnKeys:
         self.keys = [self._key.public]
         for path in more:
             with open(path, "rb") as file:
-                self.keys += jwt.public_keys(file.read())
+                known = {key.key_id for key in self.keys}
+                self.keys += [k for k in jwt.public_keys(file.read()) if k.key_id not in known]
 
     @property
     def published(self) -> Sequence[VerifyingKey]:

@@ -36,6 +36,22 @@ def _always(path: str) -> bool:
     return path in ALWAYS_ALLOWED
 
 
+class Constant:
+    """Makes the same decision for every request."""
+
+    def __init__(self, decision: Decision) -> None:
+        self._decision = decision
+
+    async def decide(self, asked: Attributes) -> Decision:
+        return self._decision
+
+
+CONSTANT_MODES = {
+    "AlwaysAllow": Constant(Decision(ALLOW)),
+    "AlwaysDeny": Constant(Decision(NO_OPINION, "Everything is forbidden.")),
+}
+
+
 class AuthorizerChain:
     """Nobody's opinion is a refusal; the reasons of all are told."""
 

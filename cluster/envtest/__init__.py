@@ -1,0 +1,1 @@
+"""Replacements for the `etcd` and `kube-apiserver` executables that Go's envtest starts."""

@@ -1,0 +1,75 @@
+"""Writes the directory of executables that `KUBEBUILDER_ASSETS` names."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+from actors import files
+
+VARIABLES = {
+    "etcd": "TEST_ASSET_ETCD",
+    "kube-apiserver": "TEST_ASSET_KUBE_APISERVER",
+    "kubectl": "TEST_ASSET_KUBECTL",
+}
+_HEADER = "#!/bin/sh\n# Written by `raykube envtest`.\n"
+_ROOT = Path(__file__).resolve().parents[2]
+
+
+def default_directory() -> Path:
+    """Return a cache directory that no other installation of raykube uses."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    installation = hashlib.sha256(f"{sys.executable}\0{_ROOT}".encode()).hexdigest()[:12]
+    return cache / "raykube" / "envtest" / installation
+
+
+def install(directory: Path) -> dict[str, Path]:
+    """Write the executables and return their paths by name. Other tests may be running them.
+
+    Raises FileExistsError if the directory has an etcd or a kube-apiserver from elsewhere.
+    """
+    directory = directory.absolute()
+    scripts = {name: _server_script(name) for name in ("etcd", "kube-apiserver")}
+    for name in scripts:
+        if _is_foreign(directory / name):
+            raise FileExistsError(f"{directory / name} exists, and raykube did not write it")
+    kubectl = directory / "kubectl"
+    if not _is_foreign(kubectl):
+        if installed := _installed_kubectl():
+            scripts["kubectl"] = f'{_HEADER}exec {shlex.quote(installed)} "$@"\n'
+        else:
+            kubectl.unlink(missing_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
+    for name, script in scripts.items():
+        path, content = directory / name, os.fsencode(script)
+        if not path.exists() or path.read_bytes() != content:
+            files.replace(path, content)
+        if not os.access(path, os.X_OK):
+            path.chmod(0o755)
+    return {name: directory / name for name in VARIABLES if (directory / name).exists()}
+
+
+def _server_script(name: str) -> str:
+    python = shlex.quote(sys.executable)
+    return (
+        f'{_HEADER}export PYTHONPATH={shlex.quote(str(_ROOT))}${{PYTHONPATH:+:"$PYTHONPATH"}}\n'
+        f'exec {python} -P -m {__package__} {name} "$PPID" "$@"\n'
+    )
+
+
+def _installed_kubectl() -> str | None:
+    """Search PATH, but skip our own wrappers, which would call themselves."""
+    found = (shutil.which("kubectl", path=each) for each in os.get_exec_path() if each)
+    return next((os.path.abspath(path) for path in found if path and _is_foreign(Path(path))), None)
+
+
+def _is_foreign(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            return file.read(len(_HEADER)) != _HEADER.encode()
+    except OSError:
+        return os.path.lexists(path)
