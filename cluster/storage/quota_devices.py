@@ -16,7 +16,7 @@ class QuotaDevices:
     """From the watch caches, which are given by the prefixes of their keys."""
 
     def __init__(self, caches: Mapping[str, ResourceCache]) -> None:
-        self._pods, self._claims, self._classes = (
+        self._pods, self.claims, self._classes = (
             caches[keys.prefix(resources.find(name))]
             for name in ("v1/pods", quota.CLAIMS, "deviceclasses.resource.k8s.io")
         )
@@ -24,7 +24,7 @@ class QuotaDevices:
     @property
     def counted(self) -> tuple[ResourceCache, ...]:
         """Of all that counts for extended resources."""
-        return (self._pods, self._claims) if len(self._classes) else (self._pods,)
+        return (self._pods, self.claims) if len(self._classes) else (self._pods,)
 
     def beside(self, namespace: str) -> Beside | None:
         """Return None if no claim can count for an extended resource.
@@ -36,7 +36,7 @@ class QuotaDevices:
 
         pod_entries, claim_entries = (
             [*each.entries(keys.prefix(each.resource, namespace))]
-            for each in (self._pods, self._claims)
+            for each in (self._pods, self.claims)
         )
 
         @cache

@@ -17,6 +17,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from cluster.machinery import keys, quantity, quota, resources, status
+from cluster.machinery.conversion import beta
 from cluster.machinery.meta import Object
 from cluster.machinery.quota import Beside, Limited, uncovered
 from cluster.machinery.resources import Resource
@@ -72,6 +73,11 @@ class Quotas:
         """
         if not self._limited and (not self._enabled or not len(self._cache)):
             return _FREE
+        if self._devices is not None and resource.group_resource == quota.CLAIMS:
+            # Usage is computed from the v1 form of claims, whichever version is written.
+            cache = self._devices.claims
+            resource = cache.resource
+            new, old = (obj and beta.to_stable(obj) for obj in (new, old))
         return self._charged(_Write(resource, new, old), cache)
 
     @contextlib.asynccontextmanager

@@ -11,6 +11,7 @@ from typing import Any
 
 from cluster.apiserver.admission.chain import Plugin, Review
 from cluster.machinery import status
+from cluster.machinery.conversion import beta
 from cluster.machinery.meta import Object
 from cluster.machinery.validation.field import ErrorList
 
@@ -30,7 +31,7 @@ def check(find_labels: FindLabels) -> Plugin:
     async def plugin(review: Review) -> None:
         path = PATHS.get(review.resource.plural)
         new = review.creates(review.resource.plural, "resource.k8s.io") if path else None
-        if not path or new is None or not (asked := _asked(new, path)):
+        if not path or new is None or not (asked := _asked(beta.to_stable(new), path)):
             return
         if (await find_labels(review.namespace)).get(LABEL) == "true":
             return

@@ -40,8 +40,13 @@ class Versions:
             self._generation = self._catalogue.generation
         own = f"{resource.api_version}/{resource.plural}"
         if own not in self._others:
-            self._others[own] = [*_built_in(own), *self._custom(resource)]
+            self._others[own] = [*self._built_in(own), *self._custom(resource)]
         return self._others[own]
+
+    def _built_in(self, own: str) -> list[Resource]:
+        stored = conversion.STORED.get(own, own)
+        names = [stored, *(view for view, kept in conversion.STORED.items() if kept == stored)]
+        return [resources.find(n) for n in names if n != own and n in self._catalogue.served]
 
     def _custom(self, resource: Resource) -> list[Resource]:
         return [
@@ -77,9 +82,3 @@ class Versions:
         if "resourceVersion" in obj["metadata"]:  # bytes are kept without it
             found["metadata"]["resourceVersion"] = obj["metadata"]["resourceVersion"]
         return found
-
-
-def _built_in(own: str) -> list[Resource]:
-    found = [stored for served, stored in conversion.STORED.items() if served == own]
-    found += [served for served, stored in conversion.STORED.items() if stored == own]
-    return [resources.find(each) for each in found]

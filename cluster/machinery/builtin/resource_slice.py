@@ -65,7 +65,7 @@ class SliceOfDevices(SpecOnly):
 
 def _date_taints(obj: Object, now: str) -> None:
     for device in spec_of(obj).get("devices") or ():
-        for taint in device.get("taints") or ():
+        for taint in (device.get("basic") or device).get("taints") or ():
             if not taint.get("timeAdded"):
                 taint["timeAdded"] = now
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from cluster.machinery import resources
 from cluster.machinery.builtin import (
     api_service,
+    beta_kinds,
     certificate_signing_request,
     component_status,
     config_map,
@@ -131,6 +132,7 @@ MODULES = (
 KINDS: dict[str, BuiltIn] = {
     name: kind for module in MODULES for name, kind in module.KINDS.items()
 }
+KINDS |= beta_kinds.derive(KINDS)
 BY_KIND = {
     (resource.api_version, resource.kind): kind
     for resource, kind in ((resources.find(name), kind) for name, kind in KINDS.items())

@@ -10,8 +10,9 @@ does, so that an object survives being read and written through either.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
-from cluster.machinery.conversion import autoscalers, events
+from cluster.machinery.conversion import autoscalers, beta, events
 from cluster.machinery.meta import Object
 
 _ADMISSION = "admissionregistration.k8s.io"
@@ -30,6 +31,11 @@ STORED = {
     ),
     "events.k8s.io/v1/events": "v1/events",
     "autoscaling/v1/horizontalpodautoscalers": "autoscaling/v2/horizontalpodautoscalers",
+    **{
+        f"{version}/{plural}": f"{beta.stable_version(version)}/{plural}"
+        for version, found in beta.VERSIONS.items()
+        for plural in found.kinds
+    },
 }
 """From what is served to the resource as which it is stored, where that is another."""
 
@@ -43,6 +49,14 @@ _CONVERSIONS: dict[tuple[str, str, str], Callable[[Object], Object]] = {
     ("Event", "events.k8s.io/v1", "v1"): events.to_core,
     ("HorizontalPodAutoscaler", "autoscaling/v1", "autoscaling/v2"): autoscalers.to_v2,
     ("HorizontalPodAutoscaler", "autoscaling/v2", "autoscaling/v1"): autoscalers.to_v1,
+    **{
+        (kind, source, target): partial(beta.convert, api_version=target)
+        for version, found in beta.VERSIONS.items()
+        for other in (beta.stable_version(version), *beta.VERSIONS)
+        if other != version and beta.stable_version(other) == beta.stable_version(version)
+        for source, target in ((version, other), (other, version))
+        for kind in found.kinds.values()
+    },
 }
 
 

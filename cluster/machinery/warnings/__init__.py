@@ -42,7 +42,10 @@ _RULES: dict[tuple[str, str], _Rule] = {
     ("storage.k8s.io/v1", "StorageClass"): storage.of_class,
     ("storage.k8s.io/v1", "CSIDriver"): storage.of_driver,
     ("storage.k8s.io/v1", "CSIStorageCapacity"): storage.of_capacity,
-    ("resource.k8s.io/v1", "ResourceSlice"): others.of_devices,
+    **{
+        (f"resource.k8s.io/v1{v}", "ResourceSlice"): others.of_devices
+        for v in ("", "beta1", "beta2")
+    },
     ("v1", "ResourceQuota"): others.of_quota,
     ("v1", "Secret"): others.of_secret,
     ("v1", "Node"): others.of_node,
