@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import importlib
 import logging
 import os
@@ -52,6 +53,7 @@ def run(program: str, parent: int, words: Sequence[str]) -> int:
     collector.calm()
     with collector.paused():
         module = importlib.import_module(_MODULES[program])
+        gc.freeze()  # Collections need not scan the modules.
 
     async def serve() -> None:
         await module.serve(words, options.read(os.environ), Lifetime(parent))

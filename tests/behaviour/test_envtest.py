@@ -158,10 +158,15 @@ def test_both_programs_exit_when_the_test_process_is_killed(plane):
     assert list(plane.data_dir.iterdir()) == []
 
 
-def test_the_command_prints_variables_for_programs_that_answer_help(tmp_path):
-    command = [sys.executable, "-m", "raykube", "envtest", "env", "--dir", str(tmp_path / "a b")]
-    script = f'eval "$({shlex.join(command)})"; "$TEST_ASSET_KUBE_APISERVER" --help'
-    assert "raykube's kube-apiserver" in subprocess.check_output(["sh", "-c", script], text=True)
+def test_the_commands_name_programs_that_respond_to_help(tmp_path):
+    command = shlex.join([sys.executable, "-m", "raykube", "envtest"])
+    script = f"""set -e
+        eval "$({command} env)"
+        test "$TEST_ASSET_ETCD" = "$({command} path)/etcd"
+        "$TEST_ASSET_KUBE_APISERVER" --help"""
+    environment = {**os.environ, "XDG_CACHE_HOME": str(tmp_path / "a b")}
+    output = subprocess.check_output(["sh", "-c", script], env=environment, text=True)
+    assert "raykube's kube-apiserver" in output
 
 
 @pytest.mark.more

@@ -146,6 +146,11 @@ ELSEWHERE = {
     ],
     "tests/unit/machinery/test_tables.py": ["scripts/generate-tables"],
     "needs the source of Kubernetes": ["scripts/read-api-facts KUBERNETES_SOURCE"],
+    "tests/behaviour/test_envtest.py": [
+        "export KUBEBUILDER_ASSETS=$(raykube envtest path)",
+        'eval "$(raykube envtest env)"',
+    ],
+    "needs a Go project": ["go test ./...", "make test"],
     "needs systemd": ["systemd-run --user --scope raykube up", "loginctl enable-linger"],
     "installs packages": ["apt install haproxy", "pip install 'raykube[aws]'"],
 }
