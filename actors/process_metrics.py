@@ -1,10 +1,12 @@
-"""Prometheus' standard metrics of the current process."""
+"""Resource usage of the current process, also as Prometheus' standard metrics."""
 
 from __future__ import annotations
 
 import os
-import resource
+import time
 from collections.abc import Iterator, Mapping
+
+_SAMPLE_S = 0.5
 
 
 def lines() -> Iterator[str]:
@@ -14,13 +16,33 @@ def lines() -> Iterator[str]:
         yield f"{name} {value!r}"
 
 
-def _process() -> Mapping[str, float]:
-    used = resource.getrusage(resource.RUSAGE_SELF)
+class Usage:
+    """Measures the CPU usage between two samples."""
+
+    def __init__(self) -> None:
+        self._wall_s, self._cpu_s, self._percent = time.monotonic(), time.process_time(), 0
+
+    def sample(self) -> dict[str, int]:
+        """Return the CPU usage in percent of one core, and the resident memory."""
+        if (elapsed_s := time.monotonic() - self._wall_s) >= _SAMPLE_S:
+            cpu_s = time.process_time()
+            self._percent = round(100 * (cpu_s - self._cpu_s) / elapsed_s)
+            self._wall_s, self._cpu_s = self._wall_s + elapsed_s, cpu_s
+        try:
+            return {"cpu_percent": self._percent, "memory_bytes": _resident_bytes()}
+        except OSError:  # A process without free file descriptors must still report its health.
+            return {"cpu_percent": self._percent}
+
+
+def _resident_bytes() -> int:
     with open("/proc/self/statm", encoding="utf-8") as file:
-        pages = int(file.read().split()[1])
+        return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def _process() -> Mapping[str, float]:
     return {
-        "process_cpu_seconds_total": used.ru_utime + used.ru_stime,
-        "process_resident_memory_bytes": pages * os.sysconf("SC_PAGE_SIZE"),
+        "process_cpu_seconds_total": time.process_time(),
+        "process_resident_memory_bytes": _resident_bytes(),
         "process_open_fds": len(os.listdir("/proc/self/fd")),
         "process_start_time_seconds": _started_s(),
     }

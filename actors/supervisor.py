@@ -173,7 +173,20 @@ class Supervisor:
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
-        return await charge.handle.inject(injection)
+        handle = charge.handle
+        evidence = await handle.inject(injection)
+        if injection.for_s and not injection.dry_run:
+            self._tasks.run("probe", self._publish_faults(charge, handle), name)
+        return evidence
+
+    async def _publish_faults(self, charge: _Charge, handle: ActorHandle) -> None:
+        """Publish a new fault without waiting for the next probe, which it may delay."""
+        with contextlib.suppress(ActorError, TimeoutError):
+            async with asyncio.timeout(self._policy.probe_timeout_s):
+                facts = (await handle.health()).facts
+            if charge.handle is handle:
+                charge.health = replace(charge.health, facts=facts)
+                self._publisher.changed()
 
     async def configure(self, name: str, settings: Mapping[str, Any]) -> None:
         """Start an actor again, at once, with other settings of its first component.

@@ -159,7 +159,7 @@ class Member:
         if self._node is None or self._address is None:
             return Health(False, "starting")
         status = self._status()
-        facts = status._asdict()
+        facts = status._asdict() | {"quota_bytes": self._quota_bytes, "watchers": self.hub.watchers}
         self._ready = bool(status.leader) and self._has_caught_up(self._node.raft)
         if not status.leader:
             return Health(False, "no leader is known", facts)

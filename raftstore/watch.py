@@ -135,6 +135,10 @@ class WatchHub:
     def revision(self) -> int:
         return self.store.revision
 
+    @property
+    def watchers(self) -> int:
+        return len(self._ranges) + sum(map(len, self._single.values()))
+
     def open(
         self,
         key: bytes,

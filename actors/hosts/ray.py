@@ -18,7 +18,7 @@ import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -33,10 +33,10 @@ from actors.group import ComponentGroup
 from actors.hosts import priority, ray_cluster, ray_head, ray_process, ray_takeover
 from actors.hosts.cpu_wait import CpuWait
 from actors.hosts.ray_process import Place
-from actors.injection import Evidence, Injection
-from actors.injection.inject import inject_from_thread
+from actors.injection import Evidence, Injection, inject
 from actors.log_file import log_to_file
 from actors.placement import Machine, find
+from actors.process_metrics import Usage
 from actors.repairs import AWAY, Repair, Repairs
 from actors.seams import system_seams
 from actors.supervisor import Supervisor, with_settings
@@ -69,6 +69,7 @@ class ActorShell:
         self._group: ComponentGroup | None = None
         self._starting: asyncio.Task[dict[str, Any]] | None = None
         self._end = asyncio.Event()
+        self._usage = Usage()
 
     async def pid(self) -> int:
         return os.getpid()
@@ -93,7 +94,9 @@ class ActorShell:
         await self._end.wait()
 
     async def health(self) -> Health:
-        return await self._group.health() if self._group else Health(False, "starting")
+        health = await self._group.health() if self._group else Health(False, "starting")
+        facts = {**health.facts, **self._usage.sample(), "faults": inject.active()}
+        return replace(health, facts=facts)
 
     async def stop(self) -> None:
         if self._group:
@@ -160,7 +163,7 @@ class RayActor:
 
     async def inject(self, injection: Injection) -> dict[str, Evidence]:
         call = self._handle.__ray_call__
-        evidence: dict[str, Evidence] = await _call(call, inject_from_thread, injection)
+        evidence: dict[str, Evidence] = await _call(call, inject.inject_from_thread, injection)
         return evidence
 
     async def _kill_elsewhere(self) -> None:
@@ -252,6 +255,7 @@ class SupervisorShell:
         ray_process.end_with_raylet()
         self._plan = plan
         self._server: asyncio.Server | None = None
+        self._usage = Usage()
         log_to_file(os.path.join(plan.folder, "logs", f"{SUPERVISOR}.log"))
         priority.raise_own(SUPERVISOR)
         ray_head.hold_files(plan.folder)
@@ -309,7 +313,8 @@ class SupervisorShell:
             "kind": SUPERVISOR, "pid": os.getpid(), "phase": "running", "ready": self._may_act,
             "host": term.host, "addresses": term.host.split("=")[1:],
             "detail": "" if self._may_act else "waiting for Ray's head to confirm this host",
-            "facts": {"term": term.number, "disk_full": files.is_disk_full(self._plan.folder)},
+            "facts": {"term": term.number, "disk_full": files.is_disk_full(self._plan.folder),
+                      **self._usage.sample()},
         }  # fmt: skip
         return {SUPERVISOR: own, **self._supervisor.picture()}
 

@@ -32,6 +32,7 @@ EVIDENCE = "evidence"
 RESPONSE_TIMEOUT_S = 25.0
 FINISHED_MAX = 1000
 """The number of finished injections whose evidence is kept."""
+REPORTED_MAX = 50
 
 _active: dict[int, tuple[Injection, Undo]] = {}
 _finished: OrderedDict[str, Evidence] = OrderedDict()
@@ -62,8 +63,8 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
     cannot work here.
     """
     if injection.fault == HEAL:
-        for number, (active, _) in [*_active.items()]:
-            if active.id.startswith(injection.id):
+        for number, (running, _) in [*_active.items()]:
+            if running.id.startswith(injection.id):
                 await _end(number)
     if injection.fault in (HEAL, EVIDENCE):
         return _evidence(injection.id)
@@ -75,6 +76,18 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
     if not injection.dry_run:
         await _begin(fault, injection)
     return {}
+
+
+def active() -> list[dict[str, Any]]:
+    """Describe the faults that are in force in this process, for its health report."""
+    return [
+        {"fault": injection.fault} | (_links(injection) if injection.fault == "links" else {})
+        for injection, _ in itertools.islice(_active.values(), REPORTED_MAX)
+    ]
+
+
+def _links(injection: Injection) -> dict[str, Any]:
+    return {"to": injection.settings["to"], "cut": bool(injection.settings.get("cut"))}
 
 
 async def _begin(fault: Fault, injection: Injection) -> None:

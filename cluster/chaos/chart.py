@@ -21,17 +21,21 @@ Series = Sequence[tuple[float, float]]
 
 
 class Chart:
-    """The lanes of one result."""
+    """The lanes of one result. With `ends_now`, the axis shows the time before the right edge."""
 
-    def __init__(self, result: Row) -> None:
-        self._result = result
+    def __init__(self, result: Row, *, ends_now: bool = False) -> None:
+        self._result, self._ends_now = result, ends_now
         self._seconds = max(result["figures"].get("seconds") or 0, 1.0)
         self._faults = [fault for fault in result["faults"] if fault["targets"]]
 
-    def application(self) -> str:
-        """Return the lanes of faults, checks, Kubernetes events and leader changes."""
+    def application(self, *plots: tuple[str, str, Series]) -> str:
+        """Return the lanes of faults, checks, Kubernetes events and leader changes.
+
+        Each of `plots` adds a lane, with its title and unit.
+        """
         checks = (check for check in self._result["checks"] if check["answers"])
         lanes = [*self._fault_lanes(), *map(self._check_lane, checks)]
+        lanes += (self._plot(title, unit, series, "") for title, unit, series in plots)
         return self._frame([*lanes, self._event_lane(), self._leader_lane()])
 
     def load(self) -> str:
@@ -58,12 +62,15 @@ class Chart:
     def _frame(self, lanes: Iterable[str]) -> str:
         step = _round_up(self._seconds / 6, (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600))
         ticks = "".join(
-            f'<b style="left:{self._x(n * step):.2f}%">{_time(n * step)}</b>'
+            f'<b style="left:{self._x(n * step):.2f}%">{self._tick(n * step)}</b>'
             for n in range(int(self._seconds * 0.96 // step) + 1)
         )
         axis = _lane("", "", ticks, "axis")
         grid = f"--step:{self._x(step):.3f}%"
         return f'<div class="lanes" style="{grid}">{"".join(lanes)}{axis}</div>'
+
+    def _tick(self, at_s: float) -> str:
+        return f"-{_time(self._seconds - at_s)}" if self._ends_now else _time(at_s)
 
     def _distinct(self, rows: Iterable[Row]) -> list[Row]:
         """Keep the first row of each column."""
@@ -102,7 +109,7 @@ class Chart:
         )  # fmt: skip
         strip = f'<div class="strip">{self._span("up", after_s, for_s)}{"".join(outages)}</div>'
         latency = self._bars(check.get("slowestMilliseconds", ()), "", " ms")
-        result = f"check, {summaries.check_result(check)}"
+        result = check.get("result") or f"check, {summaries.check_result(check)}"
         return _lane(check["name"], result, self._bands() + latency + strip, "check")
 
     def _event_lane(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 
 from actors.seams import Seams
@@ -11,6 +12,7 @@ from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks
 from cluster.chaos import experiment
 from cluster.chaos.components import RunningComponents
+from cluster.chaos.history import Call
 from cluster.chaos.load import Load
 from cluster.chaos.members import Members
 from cluster.chaos.verdict import Observed
@@ -61,6 +63,10 @@ class ControlPlaneLoad:
     def _client(self, *servers: str) -> Client:
         config = replace(self._config, servers=servers)
         return Client(config, self._seams, USER_AGENT, timeout_s=CALL_TIMEOUT_S)
+
+    @property
+    def calls(self) -> Sequence[Call]:
+        return self._load.calls
 
     def silent_s(self, begun_s: float) -> float:
         """Return the time since the last response."""

@@ -10,7 +10,7 @@ from pathlib import Path
 from actors.failures import Failures
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import alongside
-from cluster.chaos import cleanup, report, runs, verdict
+from cluster.chaos import cleanup, progress, report, runs, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.components import RunningComponents
 from cluster.chaos.experiment import Experiment
@@ -50,7 +50,8 @@ async def perform(
         others = {each.name for each in runs.unfinished(folder)} - {run.name}
         runner = Runner(folder, request.experiment, run, tell)
         try:
-            async with alongside(*([observer(runner)] if observer else [])):
+            publisher = progress.publish(run, runner.observations)
+            async with alongside(publisher, *([observer(runner)] if observer else [])):
                 found = await runner.run()
         except BaseException as error:
             is_bug = isinstance(error, Exception)

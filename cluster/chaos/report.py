@@ -35,15 +35,30 @@ LOAD = (
 
 def page(result: Row, cards: Cards | None = None) -> str:
     """Return the report of an experiment or, with `cards`, of a stress test."""
+    return _page(result["experiment"], body(result, cards))
+
+
+def body(result: Row, cards: Cards | None = None) -> str:
+    """Return the content of `page`, for a document that includes `style`."""
     if cards is None:
         sections = [*_application(result), *_load(result, "Control-plane load", LOAD, CARDS)]
     else:
         sections = [*_load(result, "Load", "", cards), *_application(result)]
     origin = f"<h2>How to repeat it</h2>{_origin(result)}"
-    return _page(result["experiment"], _verdict(result), *sections, origin)
+    return "\n".join(filter(None, (_verdict(result), *sections, origin)))
+
+
+def progress_body(progress: Row) -> str:
+    """Return the lanes and tables of a run that has no verdict yet: see `progress`."""
+    load = f"<h2>Load</h2>{Chart(progress).load()}" if progress["hasLoad"] else ""
+    return "".join(_application(progress)) + load
 
 
 def comparison_page(one: Row, other: Row) -> str:
+    return _page("Two runs compared", comparison_body(one, other))
+
+
+def comparison_body(one: Row, other: Row) -> str:
     def run(result: Row) -> str:
         chart = Chart(result)
         lanes = chart.application() * bool(result["faults"] or result["checks"])
@@ -51,7 +66,11 @@ def comparison_page(one: Row, other: Row) -> str:
         return f"<h2>{escape(result['experiment'])}</h2>{_verdict(result)}{lanes}{_origin(result)}"
 
     head, *rows = comparison.table(one, other)
-    return _page("Two runs compared", _table("Measurements", head, rows), run(one), run(other))
+    return "\n".join((_table("Measurements", head, rows), run(one), run(other)))
+
+
+def style() -> str:
+    return resources.files(__package__).joinpath("report.css").read_text(encoding="utf-8")
 
 
 def _application(result: Row) -> Iterator[str]:
@@ -96,10 +115,9 @@ def _load(result: Row, title: str, text: str, cards: Cards) -> Iterator[str]:
     yield _table("Objectives", head, map(_objective, result["objectives"]))
 
 
-def _page(title: str, *parts: str) -> str:
+def _page(title: str, content: str) -> str:
     template = resources.files(__package__).joinpath("report.html").read_text(encoding="utf-8")
-    body = "\n".join(filter(None, parts))
-    return Template(template).substitute(title=escape(title), body=body)
+    return Template(template).substitute(title=escape(title), style=style(), body=content)
 
 
 def _verdict(result: Row) -> str:

@@ -13,7 +13,7 @@ from typing import Any
 from actors.seams import system_seams
 from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks, alongside, end, wait_for
-from cluster.chaos import checks, cleanup, evidence, pods, targets, verdict
+from cluster.chaos import checks, cleanup, evidence, pods, progress, targets, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.checks import CheckMonitor
 from cluster.chaos.components import RunningComponents
@@ -68,6 +68,7 @@ class Runner:
         self._load: ControlPlaneLoad | None = None
         self._pods: pods.Pods | None = None
         self._events: EventLog | None = None
+        self._timeline = progress.LoadTimeline()
         self.monitors: list[CheckMonitor] = []
         self.occurrences: list[Occurrence] = []
         self.phase = "preparing"
@@ -87,6 +88,31 @@ class Runner:
 
     def request_stop(self) -> None:
         self._run.request_stop()
+
+    def observations(self) -> Row:
+        """Return what was observed so far: see `progress`."""
+        if self.phase == "preparing" or self._events is None:
+            return progress.observations(self.phase, 0)
+        now_s = self.now()
+        faults = [occurrence.summary() for occurrence in self.occurrences if occurrence.targets]
+        parts = {
+            "faults": [
+                fault
+                | {"forSeconds": min(fault["forSeconds"], round(now_s - fault["atSeconds"], 1))}
+                for fault in faults
+            ],
+            # Whether a check recovers is not known before the end.
+            "checks": [
+                each.history.summary() | {"heldAtEnd": True, "broken": each.history.exceeded}
+                for each in self.monitors
+            ],
+            "leaders": self._seen.leaders,
+            "events": self._events.rows,
+        }
+        if self._load:
+            begun_s = self._seen.begun_s
+            parts["timeline"] = self._timeline.until(begun_s + now_s, begun_s, self._load.calls)
+        return progress.observations(self.phase, now_s, **parts)
 
     async def run(self) -> Row:
         seen = self._seen

@@ -20,6 +20,8 @@ from typing import Any
 from actors import files
 
 DIRECTORY, RESULT, REPORT = "experiments", "result.json", "report.html"
+STRESS_DIRECTORY = "stress-tests"
+"""Has the runs of stress tests, in the same form. They do not count as experiments."""
 Row = dict[str, Any]
 
 
@@ -77,8 +79,8 @@ def is_locked(path: Path) -> bool:
     return False
 
 
-def directory(folder: str) -> Path:
-    path = Path(folder, DIRECTORY)
+def directory(folder: str, kind: str = DIRECTORY) -> Path:
+    path = Path(folder, kind)
     path.mkdir(mode=0o700, exist_ok=True)
     return path
 
@@ -121,17 +123,18 @@ def try_lock(path: Path, *, shared: bool = False) -> Iterator[bool]:
 
 
 @contextlib.contextmanager
-def begin(folder: str, about: Row, source: bytes) -> Iterator[Run]:
+def begin(folder: str, about: Row, source: bytes, kind: str = DIRECTORY) -> Iterator[Run]:
     """Create the directory of a run, and mark the run as alive until the context exits."""
     started = datetime.now()
     name = f"{started:%Y%m%d-%H%M%S}-{_file_name(about['experiment'])}"
     for number in itertools.count(1):
-        path = directory(folder) / (name if number == 1 else f"{name}-{number}")
+        path = directory(folder, kind) / (name if number == 1 else f"{name}-{number}")
         with contextlib.suppress(FileExistsError):
             path.mkdir(mode=0o700)
             break
     with locked(path / "lock"):
-        (path / "experiment.yaml").write_bytes(source)
+        if source:
+            (path / "experiment.yaml").write_bytes(source)
         own = {"id": secrets.token_hex(6), "run": path.name, "started": f"{started:%F %T}"}
         files.replace_json(path / "run.json", about | own)
         yield Run(path)

@@ -330,12 +330,9 @@ def _clean_up_after_controller(cluster: ClusterSpec) -> None:
 
 
 def list_catalogue(output: str) -> None:
-    found = {name: files.read(file) for name, file in files.catalogue().items()}
-    if output == "json":
-        click.echo(json.dumps({name: e.description for name, e in found.items()}, indent=2))
-        return
-    rows = ((name, each.description) for name, each in found.items())
-    click.echo(lines([("EXPERIMENT", "DESCRIPTION"), *rows]))
+    found = files.descriptions()
+    rows = [("EXPERIMENT", "DESCRIPTION"), *found.items()]
+    click.echo(json.dumps(found, indent=2) if output == "json" else lines(rows))
 
 
 def show(experiment: str) -> None:

@@ -29,6 +29,11 @@ def catalogue() -> dict[str, Traversable]:
     return dict(sorted(named.items()))
 
 
+def descriptions() -> dict[str, str]:
+    """Return the description of each experiment of the catalogue."""
+    return {name: read(file).description for name, file in catalogue().items()}
+
+
 def find(experiment: str) -> Traversable:
     """Raises CommandError."""
     if os.path.isfile(experiment):

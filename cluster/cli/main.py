@@ -15,6 +15,7 @@ from actors.version import VERSION
 from cluster.cli import limits
 from cluster.cli.certificates import certificates
 from cluster.cli.chaos import chaos
+from cluster.cli.dashboard import dashboard, dashboard_feed
 from cluster.cli.envtest import envtest
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
 from cluster.cli.hosts import hosts
@@ -321,6 +322,8 @@ def take_over(name: str) -> None:
 
 cli.add_command(certificates)
 cli.add_command(chaos)
+cli.add_command(dashboard)
+cli.add_command(dashboard_feed)
 cli.add_command(envtest)
 cli.add_command(store)
 cli.add_command(testing)

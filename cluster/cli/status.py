@@ -24,7 +24,7 @@ Picture = dict[str, Any]
 def run(name: str, output: str) -> None:
     """Raises CommandError if the cluster is stopped, unhealthy or in an unknown state."""
     folder, cluster = str(clusters.folder(name)), clusters.load_copy(name)
-    picture, age_s, found = _observe(folder, cluster)
+    picture, age_s, found = observe(folder, cluster)
     is_stale = found is state.State.STARTING
     if found is not state.State.RUNNING:
         phase = "unknown" if is_stale else "stopped"
@@ -49,7 +49,7 @@ def run(name: str, output: str) -> None:
         raise CommandError(f"cluster {name}: {text}", hint=hint, code=NOT_READY)
 
 
-def _observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.State]:
+def observe(folder: str, cluster: ClusterSpec) -> tuple[Picture, float, state.State]:
     """Return the newest report, its age, and the state. STARTING means that the report is stale."""
     picture, age_s = discovery.read(cluster.folder), discovery.age_s(cluster.folder)
     if cluster.folder != folder:  # This host has a replica.

@@ -18,7 +18,7 @@ import click
 from click.core import ParameterSource
 
 from cluster.chaos import report as reports
-from cluster.chaos import summaries
+from cluster.chaos import runs, summaries
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli import clusters, experiment_files, simulate
 from cluster.cli.errors import FAILED, USAGE, CommandError
@@ -27,7 +27,7 @@ from cluster.cli.tables import lines
 from cluster.compose import ClusterSpec
 from cluster.kubelet.simulated.nodes import Model
 from cluster.stress import profile as profiles
-from cluster.stress import runner
+from cluster.stress import runner, verdict
 from cluster.stress.burner import config as configs
 from cluster.stress.burner.jobs import Jobs
 from cluster.stress.cleanup import Journal
@@ -39,19 +39,6 @@ from cluster.stress.steady import SteadyLoad
 PREFIX, JOURNAL = "stress", "stress-runs"
 MODEL = Model(labels=[(NODE_LABEL, "true"), ("node-role.kubernetes.io/worker", "")], tainted=True)
 PLAN_OPTIONS = ("pods", "churn", "watchers", "duration", "faults")
-CARDS = (
-    ("secondsUntilFull", "time to fill the cluster", " s"),
-    ("podsStarted", "pods started", ""),
-    ("podStartP99Seconds", "p99 pod startup latency", " s"),
-    ("writeP99Seconds", "p99 write latency", " s"),
-    ("readP99Seconds", "p99 read latency", " s"),
-    ("listP99Seconds", "p99 list latency", " s"),
-    ("requests", "requests", ""),
-    ("failedRequests", "requests failed", ""),
-    ("acknowledgedWrites", "writes of the experiment", ""),
-    ("lostWrites", "writes lost", ""),
-    ("longestOutageSeconds", "longest outage", " s"),
-)
 
 
 def run(
@@ -87,13 +74,18 @@ def run(
         "version": f"raykube {metadata.version('raykube')}",
     }  # fmt: skip
     progress = Progress(quiet=output == "json")
-    with _own_run(cluster, progress) as run_id:
+    with (
+        _own_run(cluster, progress) as run_id,
+        runs.begin(cluster.folder, about, b"", runs.STRESS_DIRECTORY) as record,
+    ):
         model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
         simulate.add(cluster, nodes, model, PREFIX, simulate.WAIT_S, progress)
-        result = asyncio.run(_until_stopped(cluster, run_id, workload, progress)) | about
+        result = asyncio.run(_until_stopped(cluster, run_id, workload, progress, record)) | about
         click.echo(json.dumps(result, indent=2) if output == "json" else _summary(result))
+        page = reports.page(result, verdict.cards(result))
+        record.finish(result, page)
         if report:
-            Path(report).write_text(reports.page(result, _cards(result)), encoding="utf-8")
+            Path(report).write_text(page, encoding="utf-8")
         if junit:
             Path(junit).write_bytes(summaries.junit([result]))
     if result["verdict"] != PASSED:
@@ -156,25 +148,23 @@ def _own_run(cluster: ClusterSpec, progress: Progress) -> Iterator[str]:
 
 
 async def _until_stopped(
-    cluster: ClusterSpec, run_id: str, workload: runner.Workload, progress: Progress
-) -> Row:
+    cluster: ClusterSpec, run_id: str, workload: runner.Workload, progress: Progress,
+    record: runs.Run,
+) -> Row:  # fmt: skip
     """Ctrl-C ends the run with the measurements so far."""
     task = asyncio.current_task()
     assert task is not None
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, task.cancel)
-    return await runner.run(cluster.path("kubeconfig"), run_id, workload, progress.say)
-
-
-def _cards(result: Row) -> list[tuple[str, str, str]]:
-    """The objectives name the missing measurements, so a card needs a value."""
-    return [card for card in CARDS if result["figures"].get(card[0]) is not None]
+    return await runner.run(cluster.path("kubeconfig"), run_id, workload, progress.say, record)
 
 
 def _summary(result: Row) -> str:
     rows = [("verdict", result["verdict"]), *(("", reason) for reason in result["reasons"])]
     rows += [("warning", text) for text in result["warnings"]]
-    rows += [(text, f"{result['figures'][key]:,}{unit}") for key, text, unit in _cards(result)]
+    rows += [
+        (text, f"{result['figures'][key]:,}{unit}") for key, text, unit in verdict.cards(result)
+    ]
     for row in result["objectives"]:
         value = "" if row["measured"] is None else f"{row['measured']:g} {row['unit']} "
         text = f"{row['name']}: {value}(limit: {row['limit']:g} {row['unit']})"

@@ -17,8 +17,17 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 
+def _lean(obj: Object) -> Object:
+    """Remove managedFields, often half of an object. The server keeps them over an update."""
+    obj["metadata"].pop("managedFields", None)
+    return obj
+
+
 class Reflector:
-    """Calls `replace(items)` after each list and `apply(type, object)` for each event."""
+    """Calls `replace(items)` after each list and `apply(type, item)` for each event.
+
+    `reduce` turns each object into an item as it arrives, so a large list is never held in full.
+    """
 
     page = 500
     idle_s = 90.0
@@ -30,8 +39,9 @@ class Reflector:
         resource: Resource,
         namespace: str,
         selectors: dict[str, Any],
-        replace: Callable[[list[Object]], None],
-        apply: Callable[[str, Object], None],
+        replace: Callable[[list[Any]], None],
+        apply: Callable[[str, Any], None],
+        reduce: Callable[[Object], Any] = _lean,
     ) -> None:
         self._client = client
         self._resource = resource
@@ -39,6 +49,7 @@ class Reflector:
         self._selectors = selectors
         self._replace = replace
         self._apply = apply
+        self._reduce = reduce
         self._version = ""
         self._backoff = Backoff(client.seams.randomness)
         self.relists = 0
@@ -76,11 +87,11 @@ class Reflector:
 
     async def _list(self) -> None:
         self.relists += 1
-        items: list[Object] = []
+        items: list[Any] = []
         token = ""
         while True:
             page = await self._page(token)
-            items += map(_lean, page["items"])
+            items += map(self._reduce, page["items"])
             token = page["metadata"].get("continue") or ""
             if not token:
                 break
@@ -120,11 +131,5 @@ class Reflector:
     def _take(self, kind: str, obj: Object) -> None:
         self._backoff.reset()
         if kind != "BOOKMARK":
-            self._apply(kind, _lean(obj))
+            self._apply(kind, self._reduce(obj))
         self._version = obj["metadata"]["resourceVersion"]
-
-
-def _lean(obj: Object) -> Object:
-    """Without managedFields, often half of an object: the server keeps them over an update."""
-    obj["metadata"].pop("managedFields", None)
-    return obj

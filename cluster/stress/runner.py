@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Protocol
 
 from actors.seams import system_seams
 from actors.tasks import Tasks, wait_for
+from cluster.chaos import progress
 from cluster.chaos.history import Call
+from cluster.chaos.runs import Run
 from cluster.chaos.verdict import Observed, Row
 from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.machinery.status import ApiError
@@ -35,7 +38,9 @@ class Workload(Protocol):
     def judge(self, seen: Observed, session: Session) -> Row: ...
 
 
-async def run(kubeconfig: str, run_id: str, workload: Workload, say: Say) -> Row:
+async def run(
+    kubeconfig: str, run_id: str, workload: Workload, say: Say, record: Run | None = None
+) -> Row:
     """Return the result, also if the task is cancelled. The caller removes the run's objects."""
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
@@ -44,6 +49,9 @@ async def run(kubeconfig: str, run_id: str, workload: Workload, say: Say) -> Row
     informer.subscribe(workload.tracker.on_event)
     informer.start()
     tasks.keep("stress", lambda: _report_progress(workload, session, say))
+    if record is not None:
+        observe = partial(_observations, workload, seen.begun_s, progress.LoadTimeline())
+        tasks.run("progress", progress.publish(record, observe))
     try:
         await _play(workload, informer, session, tasks, say)
     except asyncio.CancelledError:
@@ -56,6 +64,13 @@ async def run(kubeconfig: str, run_id: str, workload: Workload, say: Say) -> Row
     seen.crashed = [*tasks.failures.counts]
     workload.findings.pods = workload.tracker.pods
     return workload.judge(seen, session)
+
+
+def _observations(workload: Workload, begun_s: float, timeline: progress.LoadTimeline) -> Row:
+    now_s, tracker = time.monotonic(), workload.tracker
+    phase = f"running: {tracker.started:,} pods started, {tracker.pending:,} starting"
+    rows = timeline.until(now_s, begun_s, workload.calls)
+    return progress.observations(phase, now_s - begun_s, timeline=rows)
 
 
 async def _play(

@@ -11,6 +11,20 @@ from cluster.stress import pod_tracker
 from cluster.stress.pod_tracker import READY, PodTimes
 from cluster.stress.profile import POD_START, PODS, ObjectSet
 
+CARDS = (
+    ("secondsUntilFull", "time to fill the cluster", " s"),
+    ("podsStarted", "pods started", ""),
+    ("podStartP99Seconds", "p99 pod startup latency", " s"),
+    ("writeP99Seconds", "p99 write latency", " s"),
+    ("readP99Seconds", "p99 read latency", " s"),
+    ("listP99Seconds", "p99 list latency", " s"),
+    ("requests", "requests", ""),
+    ("failedRequests", "requests failed", ""),
+    ("acknowledgedWrites", "writes of the experiment", ""),
+    ("lostWrites", "writes lost", ""),
+    ("longestOutageSeconds", "longest outage", " s"),
+)
+
 
 @dataclass
 class Findings:
@@ -87,6 +101,11 @@ def judge(seen: Observed, found: Findings, failed_percent: float) -> Row:
         "objectives": objectives,
         "faults": [], "leaders": [], "checks": [], "timeline": timeline(seen),
     }  # fmt: skip
+
+
+def cards(result: Row) -> list[tuple[str, str, str]]:
+    """Return the report's cards that have a value. The objectives name the missing ones."""
+    return [card for card in CARDS if result["figures"].get(card[0]) is not None]
 
 
 def _figures(seen: Observed, found: Findings) -> Row:

@@ -54,6 +54,11 @@ ELSEWHERE = {
         "raykube stress --nodes 1000 --pods 10000 --churn 20/s --watchers 100 --duration 10m "
         "--report stress.html",
     ],
+    "tests/behaviour/cluster/test_dashboard.py": [
+        "raykube dashboard",
+        "raykube dashboard --read-only",
+        "raykube dashboard --port 8001",
+    ],
     "tests/behaviour/cluster/test_verdicts.py": [
         "raykube chaos stop",
         "raykube chaos run mine.yaml --dry-run",

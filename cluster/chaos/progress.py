@@ -1,0 +1,70 @@
+"""Publishes the observations of a run in progress, while a dashboard is open.
+
+They have the form of a result without a verdict, so the code that draws reports can draw them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from cluster.chaos.history import Call
+from cluster.chaos.runs import Run
+from cluster.chaos.verdict import Observed, Row, timeline
+
+FILE, REQUEST = "progress.json", "progress-requested"
+PERIOD_S, REQUEST_S = 0.4, 5.0
+
+
+def request(folder: str) -> None:
+    """Ask the runs of a cluster to publish their progress for the next `REQUEST_S` seconds."""
+    Path(folder, REQUEST).touch()
+
+
+def read(run: Run) -> Row | None:
+    try:
+        found: Row = json.loads((run.directory / FILE).read_bytes())
+    except FileNotFoundError:
+        return None
+    return found
+
+
+async def publish(run: Run, observe: Callable[[], Row]) -> None:
+    """Run until cancelled. A full disk must not fail the run, so write errors are ignored."""
+    target, requested = run.directory / FILE, run.directory.parents[1] / REQUEST
+    try:
+        while True:
+            with contextlib.suppress(OSError):
+                if time.time() - requested.stat().st_mtime < REQUEST_S:
+                    # An fsync would block the loop that measures latencies.
+                    (temporary := target.with_suffix(".new")).write_text(json.dumps(observe()))
+                    temporary.replace(target)
+            await asyncio.sleep(PERIOD_S)
+    finally:
+        target.unlink(missing_ok=True)
+
+
+class LoadTimeline:
+    """Computes the rows of `verdict.timeline` for a growing list of calls, each second once."""
+
+    def __init__(self) -> None:
+        self._rows: list[Row] = []
+
+    def until(self, now_s: float, begun_s: float, calls: Sequence[Call]) -> list[Row]:
+        """Return the rows of the seconds that are complete at `now_s`."""
+        since_s = begun_s + len(self._rows)
+        if seconds := int(now_s - since_s):
+            recent = [call for call in calls if since_s <= call.returned_s < since_s + seconds]
+            self._rows += timeline(Observed(since_s, now_s, recent))[:seconds]
+        return self._rows
+
+
+def observations(phase: str, seconds: float, **parts: object) -> Row:
+    """Return the progress of a run. `seconds` is the length of its time axis."""
+    empty: Row = {"faults": [], "checks": [], "leaders": [], "events": [], "timeline": []}
+    common = {"phase": phase, "figures": {"seconds": seconds}, "hasLoad": "timeline" in parts}
+    return empty | common | parts

@@ -1,0 +1,223 @@
+"""What the dashboard knows about a cluster, and how old that knowledge is. Pure.
+
+All times are Unix times.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from cluster.chaos import targets
+from cluster.chaos.verdict import Row
+from cluster.dashboard.objects import Objects
+from raftstore.types import MemberStatus
+
+WINDOW_S = 120
+"""The length of the timeline."""
+STALE_S = 3.0
+ENTRIES_MAX = 500
+
+
+@dataclass
+class Freshness:
+    """When a source was last known to be current, and why it is not current now."""
+
+    updated_s: float | None = None
+    problem: str = ""
+
+    def succeeded(self, now_s: float) -> None:
+        self.updated_s, self.problem = now_s, ""
+
+    def is_current(self, now_s: float) -> bool:
+        return not self.problem and self.updated_s is not None and now_s - self.updated_s < STALE_S
+
+
+@dataclass
+class Span:
+    start_s: float
+    end_s: float
+    detail: str
+
+
+class Spans:
+    """Records the periods in which conditions held, such as a component being down."""
+
+    def __init__(self) -> None:
+        self.all: deque[tuple[str, str, Span]] = deque(maxlen=ENTRIES_MAX)
+        self._open: dict[tuple[str, str], Span] = {}
+
+    def update(self, holding: Mapping[tuple[str, str], str], now_s: float) -> None:
+        """`holding` has a detail for each pair of a condition and its subject that holds now."""
+        for span in self._open.values():
+            span.end_s = now_s
+        self._open = {key: span for key, span in self._open.items() if key in holding}
+        for key, detail in holding.items():
+            if key not in self._open:
+                self._open[key] = Span(now_s, now_s, detail)
+                self.all.append((*key, self._open[key]))
+
+
+class Series:
+    """Keeps the highest value of each second of the window."""
+
+    def __init__(self) -> None:
+        self.values: dict[int, float] = {}
+
+    def add(self, now_s: float, value: float) -> None:
+        second = int(now_s)
+        self.values[second] = max(value, self.values.get(second, 0))
+        while (oldest := next(iter(self.values))) < second - WINDOW_S:
+            del self.values[oldest]
+
+    def since(self, start_s: float) -> list[tuple[float, float]]:
+        return [(at - int(start_s), value) for at, value in self.values.items() if at >= start_s]
+
+
+class Probe:
+    """The outages and latencies of a request that is repeated."""
+
+    def __init__(self, name: str) -> None:
+        self.name, self._outages, self._latency_ms = name, Spans(), Series()
+        self._first_s: float | None = None
+        self.problem = ""
+
+    def record(self, problem: str, begun_s: float, now_s: float) -> None:
+        self._first_s, self.problem = self._first_s or begun_s, problem
+        if problem:
+            self._outages.update({("", ""): problem}, begun_s)
+        else:
+            self._latency_ms.add(now_s, round(1000 * (now_s - begun_s), 1))
+        self._outages.update({("", ""): problem} if problem else {}, now_s)
+
+    def as_check(self, start_s: float) -> Row:
+        """Return the window from `start_s` in the form of an experiment's check."""
+        outages = (span for _, _, span in self._outages.all if span.end_s > start_s)
+        return {
+            "name": self.name,
+            "answers": self._first_s is not None,
+            "result": "down" if self.problem else "up",
+            "afterSeconds": (self._first_s or start_s) - start_s,
+            "forSeconds": 2 * WINDOW_S + max(0.0, start_s - (self._first_s or start_s)),
+            "outages": [_period(span, start_s) for span in outages],
+            "slowestMilliseconds": self._latency_ms.since(start_s),
+        }
+
+
+def _period(span: Span, start_s: float) -> Row:
+    length_s = round(span.end_s - span.start_s, 1)
+    return {"atSeconds": span.start_s - start_s, "forSeconds": length_s, "problem": span.detail}
+
+
+class Election(NamedTuple):
+    at_s: float
+    kind: str
+    leader: str
+    previous: str
+    term: int = 0
+
+
+@dataclass
+class Member:
+    """The last status that a member of the store has reported."""
+
+    status: MemberStatus | None = None
+    freshness: Freshness = field(default_factory=Freshness)
+
+
+class State:
+    def __init__(self) -> None:
+        self.supervisor, self.api = Freshness(), Freshness()
+        self.components: dict[str, dict[str, Any]] = {}
+        self.peer_addresses: dict[str, str] = {}
+        """The address at which each member of the store listens for the others."""
+        self.members: dict[str, Member] = {}
+        self.objects = Objects()
+        self.runs: list[Row] = []
+        self.progress: dict[str, Row] = {}
+        self.elections: deque[Election] = deque(maxlen=ENTRIES_MAX)
+        self.api_probe, self.store_probe = Probe("API server"), Probe("Store")
+        self.writes, self.ready_pods = Series(), Series()
+        self._disturbances = Spans()
+        self._leaders: dict[str, Election] = {}
+
+    def without_history(self) -> State:
+        """Return the state to start from after a pause, during which nothing was observed."""
+        fresh = State()
+        fresh.components, fresh.peer_addresses = self.components, self.peer_addresses
+        fresh.supervisor, fresh.runs = self.supervisor, self.runs
+        return fresh
+
+    def record_components(self, now_s: float) -> None:
+        """Add the current report of the supervisor to the timeline."""
+        holding = {}
+        for name, entry in self.components.items():
+            if not entry["ready"]:
+                holding["Not ready", name] = entry.get("detail") or entry["phase"]
+            for fault in entry.get("facts", {}).get("faults", ()):
+                holding[f"Fault: {fault_name(fault)}", name] = ""
+        self._disturbances.update(holding, now_s)
+        for kind in ("scheduler", "controller-manager"):
+            known = self._leaders[kind].leader if kind in self._leaders else None
+            if leader := targets.new_leader(self.components, kind, known):
+                self._elected(kind, leader, 0, now_s)
+
+    def record_member(self, name: str, status: MemberStatus, now_s: float) -> None:
+        member = self.members.setdefault(name, Member())
+        member.status = status
+        member.freshness.succeeded(now_s)
+        known = self._leaders.get("store")
+        if status.leader == name and (known is None or status.term > known.term):
+            self._elected("store", name, status.term, now_s)
+
+    def _elected(self, kind: str, leader: str, term: int, now_s: float) -> None:
+        previous = self._leaders[kind].leader if kind in self._leaders else ""
+        self._leaders[kind] = election = Election(now_s, kind, leader, previous, term)
+        if previous:
+            self.elections.append(election)
+
+    def store_leader(self, now_s: float) -> MemberStatus | None:
+        """Return the status of the responding leader of the highest term, if there is one."""
+        members = (each for each in self.members.values() if each.freshness.is_current(now_s))
+        current = [each.status for each in members if each.status]
+        term = max((status.term for status in current), default=0)
+        return next((s for s in current if s.leader == s.name and s.term == term), None)
+
+    def timeline(self, now_s: float) -> Row:
+        """Return the window that ends now, in the form of an experiment's result."""
+        start_s = now_s - WINDOW_S
+        leaders = [{"kind": kind, "name": "", "atSeconds": 0} for kind in targets.LED]
+        leaders += [
+            {"kind": each.kind, "name": each.leader, "atSeconds": each.at_s - start_s}
+            for each in self.elections
+            if each.at_s > start_s
+        ]
+        return {
+            "figures": {"seconds": WINDOW_S},
+            "faults": [*self._disturbances_since(start_s)],
+            "checks": [self.store_probe.as_check(start_s), self.api_probe.as_check(start_s)],
+            "leaders": leaders,
+            "events": [
+                {"atSeconds": min(each.at_s - start_s, WINDOW_S), "type": "Warning",
+                 "reason": each.reason, "object": each.about, "message": each.message}
+                for each in self.objects.warnings.values()
+                if each.at_s > start_s
+            ],
+        }  # fmt: skip
+
+    def _disturbances_since(self, start_s: float) -> Iterable[Row]:
+        spans = [each for each in self._disturbances.all if each[2].end_s > start_s]
+        names = {name for condition, name, _ in spans if condition == "Not ready"}
+        for condition, name, span in spans:
+            has_own_lane = condition == "Not ready" and len(names) <= 6
+            place = condition + name * has_own_lane
+            yield _period(span, start_s) | {"action": condition, "place": place, "targets": [name]}
+
+
+def fault_name(fault: Mapping[str, Any]) -> str:
+    """Name a fault that a component reports as active."""
+    if fault["fault"] == "links":
+        return "links cut" if fault["cut"] else "links slowed"
+    return str(fault["fault"])

@@ -1,0 +1,172 @@
+"""The views of experiments and stress tests, and the confirmation of an action."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cluster.chaos import report, runs
+from cluster.chaos.verdict import Row
+from cluster.dashboard import actions
+from cluster.dashboard.details import Fetched
+from cluster.dashboard.views.markup import (
+    ROWS_MAX,
+    Content,
+    Html,
+    address,
+    badge,
+    button,
+    link,
+    soft,
+    table,
+    tag,
+)  # fmt: skip
+from cluster.dashboard.views.page import Page
+from cluster.stress import verdict as stress
+
+RUN_S = 60
+_TONES = {"Passed": "good", "Failed": "bad", "Running": "note"}
+_ABANDONED = "The process of this run exited before the run was judged."
+
+
+def overview(page: Page) -> Content:
+    state, text = page.state, page.parameter("q").strip().lower()
+    running = [row for row in state.runs if row["verdict"] == "Running"]
+    past = [row for row in state.runs if row["verdict"] != "Running"]
+    rows = (
+        (
+            link(row["experiment"], "run", id=row["id"]),
+            _verdict(row),
+            row["started"],
+            row["command"],
+        )
+        for row in past[:ROWS_MAX]
+    )
+    catalogue = (
+        (name, description, page.action("Run", "run", name, RUN_S))
+        for name, description in page.settings.catalogue.items()
+        if text in f"{name} {description}".lower()
+    )
+    live = (
+        (tag("h3", link(row["experiment"], "run", id=row["id"])), _progress(page, row))
+        for row in running
+    )
+    return (
+        tag("h1", "Experiments"),
+        page.section("Running", [*live] or soft("No experiment or stress test is running."),
+                     source=state.supervisor),
+        page.section("Past runs", table(("Run", "Verdict", "Started", "Command"), rows, len(past))
+                     or soft("None."), _comparison_form(past), source=state.supervisor),
+        page.section("Catalogue", page.filter("Filter"),
+                     table(("Experiment", "Description", ""), catalogue) or soft("No match.")),
+    )  # fmt: skip
+
+
+def _verdict(row: Row) -> Html:
+    return badge(row["verdict"], _TONES.get(row["verdict"], "warn"))
+
+
+def _comparison_form(past: list[Row]) -> Content:
+    judged = [row for row in past if row["verdict"] != "Abandoned"]
+    if len(judged) < 2:
+        return None
+
+    def choice(name: str, label: str, chosen: Row) -> Html:
+        options = (
+            tag("option", f"{row['started']} {row['experiment']}", value=row["id"],
+                selected=row is chosen)
+            for row in judged
+        )  # fmt: skip
+        return tag("label", label, tag("select", options, name=name))
+
+    fields = choice("one", "Compare", judged[1]), choice("other", "with", judged[0])
+    return tag("form.inline", fields, tag("button", "Compare"), data_view="compare")
+
+
+def _progress(page: Page, row: Row) -> Content:
+    progress = page.state.progress.get(row["id"])
+    is_experiment = row["id"].startswith(f"{runs.DIRECTORY}/")
+    stop = page.action("Stop", "stop") if is_experiment else None
+    phase = f"{progress['phase']}, {progress['figures']['seconds']:.0f} s " if progress else None
+    lanes = Html(report.progress_body(progress)) if progress else None
+    return soft(row["description"]), tag("p", _verdict(row), phase, stop), tag("div.report", lanes)
+
+
+def run(page: Page) -> Content:
+    """Show a run. Without an id, wait for the run that the last action starts."""
+    state, wanted = page.state, page.parameter("id")
+    if not wanted:
+        running = next((row for row in state.runs if row["verdict"] == "Running"), None)
+        if running is None and any(each.exit_code is None for each in page.commands.started):
+            return tag("h1", "Experiment"), soft("Starting…")
+        return tag(
+            "div", data_redirect=address("run", id=running["id"]) if running else "#experiments"
+        )
+    if (row := _find(page, wanted)) is None:
+        return tag("h1", "Run"), page.section("", soft("No such run."), source=state.supervisor)
+    if row["verdict"] == "Running":
+        content = page.section("", _progress(page, row), source=state.supervisor)
+    elif row["verdict"] == "Abandoned":
+        content = page.section("", _verdict(row), _ABANDONED)
+    else:
+        is_stress = wanted.startswith(f"{runs.STRESS_DIRECTORY}/")
+        content = _report(
+            [page.details.result(wanted)],
+            lambda result: report.body(result, stress.cards(result) if is_stress else None),
+        )
+    return tag("h1", row["experiment"]), content
+
+
+def _find(page: Page, run_id: str) -> Row | None:
+    return next((row for row in page.state.runs if row["id"] == run_id), None)
+
+
+def compare(page: Page) -> Content:
+    ids = page.parameter("one"), page.parameter("other")
+    if not all(_find(page, each) for each in ids):
+        return tag("h1", "Two runs compared"), soft("One of the runs does not exist.")
+    results = [page.details.result(each) for each in ids]
+    return tag("h1", "Two runs compared"), _report(results, report.comparison_body)
+
+
+def _report(results: list[Fetched], render: Callable[..., str]) -> Html:
+    if missing := [each for each in results if each.value is None]:
+        return tag("p.age", missing[0].freshness.problem or "Loading…")
+    try:
+        return tag("div.report", Html(render(*(each.value for each in results))))
+    except KeyError as error:
+        return soft(f"This result, from another release, has no field {error}.")
+
+
+def confirm(page: Page) -> Content:
+    """Show the command of an action, with the button that runs it."""
+    title = tag("h1", "Confirm")
+    if page.settings.read_only:
+        return title, soft("This dashboard was started with --read-only.")
+    back = page.parameter("then")
+    after = address(back if back in ("store", "run", "experiments") else "cluster")
+    seconds = tag(
+        "input", type="number", name="seconds", min=1, max=actions.SECONDS_MAX, required="",
+        value=page.parameter("seconds"), data_parameter="",
+    )  # fmt: skip
+    fields = [
+        tag("label", "Duration in seconds", seconds)
+        if page.parameter("action") != "stop"
+        else None,
+        *(
+            tag("input", type="hidden", name=n, value=page.parameter(n))
+            for n in ("action", "target")
+        ),
+    ]
+    try:
+        action = actions.plan(page.query, page.state.components, page.settings.catalogue)
+    except ValueError as error:
+        return title, tag("form", fields, tag("div", tag("p.age", str(error))))
+    shown = (
+        tag("h2", f"{action.title}?"),
+        soft(f"This changes the cluster {page.settings.cluster}. The equivalent command:"),
+        tag("pre", page.commands.text(action.words)),
+        action.file and (soft(f"{action.file[0]}:"), tag("pre", action.file[1])),
+        tag("p.actions", tag("button.danger", action.title),
+            button("Cancel", "experiments" if back == "run" else after[1:])),
+    )  # fmt: skip
+    return title, tag("form", fields, tag("div", shown), data_then=after)
