@@ -1,4 +1,4 @@
-"""Actors that were added to a running cluster, kept in its folder for the next supervisor."""
+"""Saves the specs of actors that were added to a running cluster, for the next supervisor."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ FILE_NAME = "added.json"
 
 
 def to_dict(spec: ActorSpec) -> dict[str, Any]:
-    """As JSON has it. The files must be text."""
+    """Convert a spec to JSON-compatible values. Its files must contain text."""
     return asdict(spec) | {"files": [[path, content.decode()] for path, content in spec.files]}
 
 
 def from_dict(given: dict[str, Any]) -> ActorSpec:
-    """Raises ValueError for what is no actor."""
+    """Convert the result of `to_dict` back to a spec. Raises ValueError if it is malformed."""
     try:
         components = tuple(ComponentSpec(**component) for component in given["components"])
         files = tuple((str(path), str(content).encode()) for path, content in given["files"])
         return ActorSpec(**{**given, "components": components, "files": files})
     except (KeyError, TypeError) as error:
-        raise ValueError(f"that is no actor: {error}") from error
+        raise ValueError(f"invalid actor spec: {error}") from error
 
 
 def read(folder: str) -> tuple[ActorSpec, ...]:
@@ -37,17 +37,17 @@ def read(folder: str) -> tuple[ActorSpec, ...]:
 
 
 def keep(folder: str, spec: ActorSpec) -> None:
-    """Durably. One of the same name is replaced."""
+    """Save a spec durably, replacing any spec of the same name."""
     others = [to_dict(known) for known in read(folder) if known.name != spec.name]
     files.replace_json(Path(folder) / FILE_NAME, [*others, to_dict(spec)])
 
 
 def drop(folder: str, name: str) -> None:
-    """One of them, if it is there."""
+    """Delete the saved spec of this name, if there is one."""
     others = [to_dict(known) for known in read(folder) if known.name != name]
     files.replace_json(Path(folder) / FILE_NAME, others)
 
 
 def forget(folder: str) -> None:
-    """All of them."""
+    """Delete all saved specs."""
     (Path(folder) / FILE_NAME).unlink(missing_ok=True)

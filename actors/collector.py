@@ -14,11 +14,11 @@ LOOKS_AT_ALL = 3300
 
 
 def calm() -> None:
-    """Look for cycles seldom, and hardly ever among what has lived long.
+    """Raise the collection thresholds, especially that of the oldest generation.
 
-    A store or a cache keeps millions of objects that are in no cycle. With Python's own thresholds
-    a third of a member's work is looking at them again and again, and each full look stops it for
-    0.4 s per million keys.
+    A store or a cache holds millions of objects without cycles. With Python's default thresholds, a
+    store member spends a third of its CPU time scanning them, and each full collection pauses the
+    member for 0.4 s per million keys.
     """
     gc.set_threshold(YOUNG_OBJECTS, LOOKS_AT_YOUTH, LOOKS_AT_ALL)
 

@@ -1,4 +1,4 @@
-"""The component protocol: what every long-lived part of raykube looks like to a host."""
+"""The interface between a long-lived part of raykube and the host that runs it."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ Config = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Health:
-    """`ready` gates what depends on a component; `detail` is shown by `raykube status`.
+    """The result of a health probe. `raykube status` shows `ready` and `detail`.
 
-    `failed` says that it cannot go on and wants to be started again from nothing.
+    `failed` means that the component cannot continue and must be restarted.
     """
 
     ready: bool
@@ -31,11 +31,11 @@ class Component(Protocol):
 
     @property
     def address(self) -> str | None:
-        """`host:port` that others reach it at, once started; None if it only calls out."""
+        """Return the `host:port` that the started component listens on, or None if it has none."""
         ...
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Return when serving (or trying to lead); raise to be restarted with back-off."""
+        """Return once the component serves or campaigns. If this raises, the host retries."""
         ...
 
     async def stop(self) -> None:
@@ -43,13 +43,13 @@ class Component(Protocol):
         ...
 
     async def health(self) -> Health:
-        """Cheap and quick: it is asked every second."""
+        """Report the component's health. This is called every second, so it must be cheap."""
         ...
 
 
 @dataclass(frozen=True)
 class ComponentSpec:
-    """What to run: `class_path` is `package.module:Class`."""
+    """A component's class, as `package.module:Class`, and its configuration."""
 
     class_path: str
     config: Config
@@ -57,11 +57,12 @@ class ComponentSpec:
 
 @dataclass(frozen=True)
 class ActorSpec:
-    """One process: its name in the cluster, the components in it, and where it must stand.
+    """Describes one process: its name in the cluster, its components and its placement.
 
-    `kind` groups actors for people (`store`, `api-server`, `node`, ...); `host` is the
-    `Machine.pin` of the machine that it must stand on, or "" for any. `files` (absolute path,
-    content) are written before the components start, so that keys reach machines without a copy.
+    `kind` is a category such as `store`, `api-server` or `node`. `host` is the `Machine.pin` of the
+    host that must run the actor, or "" for any host. `files` are pairs of an absolute path and
+    content. They are written before the components start, which delivers keys to hosts that have no
+    copy.
     """
 
     name: str
@@ -73,6 +74,6 @@ class ActorSpec:
 
 
 def create(spec: ComponentSpec) -> Component:
-    """Import the class and make an instance; nothing is started."""
+    """Import and instantiate the component's class, without starting the component."""
     module_name, _, class_name = spec.class_path.partition(":")
     return cast(Component, getattr(importlib.import_module(module_name), class_name)())

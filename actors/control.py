@@ -1,10 +1,12 @@
-"""The supervisor's control socket: one JSON request and one JSON answer a connection.
+"""The supervisor's control socket, with one JSON request and one JSON response per connection.
 
-It spares the CLI a Ray driver (1.4 s and a raylet on the same machine) for `kill` and `down`.
-Verbs: `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
+With this socket, commands such as `kill` and `down` need no Ray driver, which takes 1.4 s to start
+and requires a local raylet. Only the owner of the cluster's directory can connect.
+
+The verbs are `picture`, `status`, `kill {name, hold_s}`, `release {name}`, `restart {name}`,
 `configure {name, settings}`, `inject {name, fault, settings, for_s, id, dry_run}`, `add {actor}`,
-`replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on its machine),
-`stop`. Only the owner of the cluster's folder can connect.
+`replace {actor, settings}`, `remove {name}`, `call {name, function, arguments}` (on the actor's
+host) and `stop`.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ def socket_path(folder: str) -> str:
 
 
 async def serve(folder: str, handler: Handler) -> asyncio.Server:
-    """Answer requests with `handler`. The caller gets an ActorError as text."""
+    """Serve requests with `handler`. An ActorError is sent to the client as text."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -37,7 +39,7 @@ async def serve(folder: str, handler: Handler) -> asyncio.Server:
             reply = {"result": await handler(request)}
         except (ActorError, ValueError) as error:
             reply = {"error": str(error)}
-        with contextlib.suppress(ConnectionError):  # who asked has gone: nobody waits for it
+        with contextlib.suppress(ConnectionError):  # The client may have disconnected.
             writer.write(json.dumps(reply).encode() + b"\n")
             await writer.drain()
         writer.close()
@@ -51,7 +53,7 @@ async def serve(folder: str, handler: Handler) -> asyncio.Server:
 
 
 def is_served(folder: str) -> bool:
-    """Whether a supervisor listens: a dead one's socket refuses, however busy the machine is."""
+    """Return whether a supervisor listens. This needs no response, so it works on a busy host."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         try:
             connection.connect(socket_path(folder))
@@ -61,7 +63,7 @@ def is_served(folder: str) -> bool:
 
 
 def _connect(connection: socket.socket, path: str, timeout_s: float) -> None:
-    """A Unix socket with a timeout does not wait for room in a busy listener's backlog."""
+    """Connect, retrying while the backlog is full: a Unix socket with a timeout does not wait."""
     end_s = time.monotonic() + timeout_s
     while True:
         try:
@@ -73,7 +75,7 @@ def _connect(connection: socket.socket, path: str, timeout_s: float) -> None:
 
 
 def call(folder: str, request: dict[str, Any], *, timeout_s: float = 30.0) -> Any:
-    """Ask the supervisor of the cluster in `folder`. Raises HostUnavailable or ActorError."""
+    """Send a request to the cluster's supervisor. Raises HostUnavailable or ActorError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(timeout_s)
         try:

@@ -21,7 +21,7 @@ def publish(folder: str, picture: dict[str, Any]) -> None:
 
 
 def read(folder: str) -> dict[str, Any]:
-    """The newest picture; empty if nothing has been published yet."""
+    """Return the last published state of the actors, or an empty dict if there is none."""
     try:
         picture: dict[str, Any] = json.loads((Path(folder) / FILE_NAME).read_text())
     except FileNotFoundError:
@@ -38,5 +38,5 @@ def age_s(folder: str) -> float | None:
 
 
 def has_restarted(entry: Mapping[str, Any], before: int | None) -> bool:
-    """Whether a component is ready in another process than `before`."""
+    """Return whether a component is ready in a process other than `before`."""
     return bool(entry.get("ready")) and entry.get("pid") not in (None, before)

@@ -2,7 +2,7 @@
 
 
 class ActorError(Exception):
-    """Base of everything that this layer raises."""
+    """The base class of this layer's errors."""
 
 
 class ComponentFailed(ActorError):
@@ -10,7 +10,7 @@ class ComponentFailed(ActorError):
 
 
 class Unreachable(ActorError):
-    """The other side could not be reached: nothing was sent."""
+    """The peer could not be reached, so nothing was sent."""
 
 
 class NotFound(ActorError):
@@ -18,11 +18,11 @@ class NotFound(ActorError):
 
 
 class HostUnavailable(ActorError):
-    """The host (Ray, usually) could not be started or joined; the message says the next step."""
+    """The actor host, usually Ray, could not be started or joined. The message says what to do."""
 
 
 class MachineAway(HostUnavailable):
-    """The machine that an actor must stand on is not there now."""
+    """The host that an actor is pinned to is currently not in the Ray cluster."""
 
 
 class JoinRefused(HostUnavailable):

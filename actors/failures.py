@@ -1,6 +1,7 @@
-"""Unexpected exceptions of a component's background work: counted, reported by its health.
+"""Counts unexpected exceptions of background work, and reports them in a component's health.
 
-Pure but for the context variable, by which all that a component starts finds the record of its own.
+The module is pure except for one context variable, through which tasks find their component's
+record.
 """
 
 from __future__ import annotations
@@ -33,32 +34,32 @@ class Trouble:
 
 
 def delay_s(in_a_row: int) -> float:
-    """How long a loop waits before its next try: 0.1 s, doubled up to 30 s."""
+    """Return the back-off before a loop's next attempt: 0.1 s, doubling up to 30 s."""
     return float(min(FIRST_DELAY_S * 2 ** min(in_a_row - 1, 20), DELAY_MAX_S))
 
 
 def steady_s(ran_s: float) -> float:
-    """How long a loop must run after a failure until the failure is forgotten."""
+    """Return how long a loop must run after a failure before that failure is forgotten."""
     return min(STEADY_S + 2 * ran_s, STEADY_MAX_S)
 
 
 class Failures:
-    """Of one component, or of a few that share a process. Times are those of the clock seam."""
+    """The failures of the components in one process. Times come from the clock seam."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        """By the kind of work: their number is bounded."""
+        """Failures by kind of work. The number of kinds is bounded."""
         self._troubles: dict[str, Trouble] = {}
 
     def add(self, kind: str, about: str, error: BaseException, now_s: float) -> None:
-        """Work failed that is not repeated, or that its owner repeats. Reported for a minute."""
+        """Record a failure of work that `Tasks` does not retry. It is reported for a minute."""
         self.counts[kind] += 1
         self._tell(f"{kind} {about}".rstrip(), Trouble(said(error), 0, now_s + 60.0))
 
     def add_loop(
         self, kind: str, about: str, error: BaseException, now_s: float, ran_s: float
     ) -> float:
-        """A loop has failed after `ran_s`; in how many seconds it is to start again."""
+        """Record that a loop failed after `ran_s`, and return the delay before its restart."""
         self.counts[kind] += 1
         name = f"{kind} {about}".rstrip()
         old = self._troubles.get(name)
@@ -68,20 +69,20 @@ class Failures:
         return wait_s
 
     def health(self, now_s: float) -> Health:
-        """Ready unless a loop keeps failing; `detail` names what failed lately."""
+        """Report recent failures. The result is not ready if a loop keeps failing."""
         troubles = {n: each for n, each in self._troubles.items() if now_s < each.until_s}
         detail = "; ".join(f"{name} failed: {each.text}" for name, each in [*troubles.items()][-3:])
         return Health(all(each.in_a_row < PATIENCE for each in troubles.values()), detail)
 
     def lines(self) -> list[str]:
-        """As Prometheus text."""
+        """Return the failure counters in Prometheus' text format."""
         head = [f"# HELP {METRIC} {ABOUT_METRIC}", f"# TYPE {METRIC} counter"]
         counts = sorted(self.counts.items())
         return head + [f'{METRIC}{{task="{kind}"}} {count}' for kind, count in counts]
 
     @contextlib.contextmanager
     def collected(self) -> Iterator[None]:
-        """`Tasks` made in this context, or by tasks started in it, report their failures here."""
+        """Collect the failures of all `Tasks` that are created in this context or by its tasks."""
         token = _CURRENT.set(self)
         try:
             yield
@@ -89,14 +90,14 @@ class Failures:
             _CURRENT.reset(token)
 
     def _tell(self, name: str, trouble: Trouble) -> None:
-        self._troubles.pop(name, None)  # the latest are the last
+        self._troubles.pop(name, None)  # Reinsert the entry, to keep the dict ordered by recency.
         self._troubles[name] = trouble
         if len(self._troubles) > TROUBLES_MAX:
             del self._troubles[next(iter(self._troubles))]
 
 
 def said(error: BaseException) -> str:
-    """In one line; of a group, what its first member says."""
+    """Describe an exception in one line. For an exception group, describe its first member."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     text = " ".join(str(error).split())[:200]
@@ -107,5 +108,5 @@ _CURRENT: ContextVar[Failures] = ContextVar("failures of the component")
 
 
 def of_component() -> Failures:
-    """The record of the component that runs this; one of its own for what runs in none."""
+    """Return the current component's record, or a new record outside any component."""
     return _CURRENT.get(None) or Failures()

@@ -1,4 +1,4 @@
-"""Small files of a cluster's folder: replaced in one step, durable, for their owner only."""
+"""Writes the small files of a cluster's directory atomically, durably and with mode 0600."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FULL_BELOW_BYTES = 1 << 20
 
 
 def replace(target: Path, content: bytes) -> None:
-    """No reader sees half of it, and it is on the disk when this returns."""
+    """Replace a file atomically. The content is on the disk when this returns."""
     temporary = target.with_name(f".{target.name}.{os.getpid()}")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "wb") as file:
@@ -51,7 +51,7 @@ def _sync_folder(folder: Path) -> None:
 
 @contextlib.contextmanager
 def locked(folder: str | Path) -> Iterator[None]:
-    """By one process at a time. The folder is its own lock, so that nothing is left behind."""
+    """Lock a directory against other processes. No lock file is created."""
     lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)

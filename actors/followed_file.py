@@ -1,7 +1,6 @@
-"""A configuration file that is read again when it changes, and used if it is valid.
+"""Reloads a configuration file when it changes.
 
-A file that cannot be used changes nothing: what was read before stays in use, and `problem` says
-what is wrong with the new one.
+If the new content is invalid, the previous content stays in use and `problem` describes the error.
 """
 
 from __future__ import annotations
@@ -19,24 +18,24 @@ log = logging.getLogger(__name__)
 
 INTERVAL_S = 10.0
 Use = Callable[[bytes], Awaitable[None]]
-"""Takes the new text into use. Raises ValueError, LookupError or TypeError for a bad one."""
+"""Applies new content. Raises ValueError, LookupError or TypeError if the content is invalid."""
 
 
 @dataclass(frozen=True)
 class Reloads:
-    """New texts of a file that were used, or refused; `last_s`: the wall time of the last."""
+    """The number of successful or of failed reloads, and the wall time of the last one."""
 
     count: int
     last_s: float
 
 
 class FollowedFile:
-    """`run` until cancelled. The text that is there now is taken to be in use."""
+    """Polls a file in `run`. The caller must already have applied the initial content."""
 
     def __init__(
         self, path: str, clock: Clock, use: Use, interval_s: float = INTERVAL_S, subject: str = ""
     ) -> None:
-        """`subject`: what the file configures, for those who count its reloads."""
+        """`subject` names what the file configures, for the reload metrics."""
         self._path, self._clock, self._use = Path(path), clock, use
         self._interval_s, self.subject = interval_s, subject
         self._known = self._path.read_bytes()
@@ -45,7 +44,7 @@ class FollowedFile:
 
     @property
     def digest(self) -> str:
-        """Of the text in use: SHA-256, in hexadecimal digits."""
+        """Return the hexadecimal SHA-256 of the content in use."""
         return hashlib.sha256(self._known).hexdigest()
 
     async def run(self) -> None:
@@ -54,16 +53,16 @@ class FollowedFile:
             await self.look()
 
     async def look(self) -> None:
-        """Take a text that is new into use."""
+        """Apply the file's content if it has changed."""
         try:
             text = self._path.read_bytes()
             if text != self._known:
                 await self._use(text)
-                log.info("%s has been read anew", self._path)
+                log.info("reloaded %s", self._path)
                 self._count("success")
         except (OSError, ValueError, LookupError, TypeError) as error:
             if str(error) != self.problem:
-                log.error("%s is not used: %s", self._path, error)
+                log.error("failed to reload %s, keeping its old content: %s", self._path, error)
                 self._count("failure")
             self.problem = str(error) or type(error).__name__
             return

@@ -14,7 +14,7 @@ from actors.seams import Seams
 
 
 class ComponentGroup:
-    """Starts an actor's components in their order, and stops them in the opposite one."""
+    """Starts an actor's components in order, and stops them in reverse order."""
 
     def __init__(self, spec: ActorSpec, seams: Seams) -> None:
         self._spec = spec
@@ -24,7 +24,7 @@ class ComponentGroup:
         self.loop: asyncio.AbstractEventLoop | None = None
 
     async def start(self) -> dict[str, Any]:
-        """Raises ComponentFailed, with everything that had started stopped again."""
+        """Start all components. On failure, stop those that started and raise ComponentFailed."""
         write_files(self._spec.files)
         self.loop = asyncio.get_running_loop()
         with self._failures.collected():
@@ -42,14 +42,14 @@ class ComponentGroup:
             raise ComponentFailed(f"{spec.class_path}: {_told(error)}") from error
 
     async def stop(self) -> None:
-        """Every component is stopped, even if one of them raises; the first error is raised."""
+        """Stop every component even if some raise, and then raise the first error."""
         stopping, self._running = self._running[::-1], []
         results = [await _outcome(component) for component in stopping]
         for error in filter(None, results):
             raise error
 
     def faults(self) -> dict[str, Any]:
-        """That its components have of their own: see `actors.injection`."""
+        """Return the components' own faults by name: see `actors.injection`."""
         found: dict[str, Any] = {}
         for component in self._running:
             found |= getattr(component, "faults", dict)()
@@ -67,7 +67,7 @@ def _told(error: Exception) -> str:
 
 
 def combine(healths: Sequence[Health]) -> Health:
-    """A group is ready when all of it is, and has failed when any of it has."""
+    """Combine health reports: ready if all are ready, and failed if any has failed."""
     facts: dict[str, Any] = {}
     for health in healths:
         facts.update(health.facts)
@@ -80,7 +80,7 @@ async def _outcome(component: Component) -> Exception | None:
     try:
         async with asyncio.timeout(20):
             await component.stop()
-    except Exception as error:  # the others must still be stopped
+    except Exception as error:  # The other components must still be stopped.
         return error
     return None
 
@@ -89,9 +89,9 @@ KEPT = ".kept"
 
 
 def write_files(files: Sequence[tuple[str, bytes]]) -> None:
-    """Put certificates and keys where the components' configs say; owner-only, atomically.
+    """Write certificates and keys atomically, readable only by their owner.
 
-    A file with one of the ending KEPT beside it has been renewed, and is left alone.
+    A file that has a marker with the suffix KEPT has been renewed, and is not overwritten.
     """
     for path, content in files:
         if os.path.exists(path) and os.path.exists(path + KEPT):

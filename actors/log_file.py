@@ -1,4 +1,4 @@
-"""Logs of a process: a file of limited size, and the one before it."""
+"""Writes a process's log to a file of limited size, with one rotated predecessor."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Settings changed in a running cluster, kept in its folder for the next supervisor."""
+"""Saves settings that were changed in a running cluster, for the next supervisor."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FILE_NAME = "overrides.json"
 
 
 def read(folder: str) -> dict[str, dict[str, Any]]:
-    """By actor; empty if nothing was changed yet."""
+    """Return the changed settings by actor name."""
     try:
         found: dict[str, dict[str, Any]] = json.loads((Path(folder) / FILE_NAME).read_text())
     except FileNotFoundError:
@@ -22,7 +22,7 @@ def read(folder: str) -> dict[str, dict[str, Any]]:
 
 
 def add(folder: str, actor: str, settings: Mapping[str, Any]) -> None:
-    """Keep settings of an actor, durably."""
+    """Durably add changed settings of an actor."""
     kept = read(folder)
     kept[actor] = {**kept.get(actor, {}), **settings}
     files.replace_json(Path(folder) / FILE_NAME, kept)

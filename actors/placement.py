@@ -1,4 +1,4 @@
-"""Which machine each actor stands on: pure, over the machines that the host reports."""
+"""Identifies the hosts of a Ray cluster, and places actors on them. Pure."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True)
 class Machine:
-    """A machine of the Ray cluster. `host` is its label of that name, or "": it finds the machine
-    again if its address has changed."""
+    """A host of the Ray cluster.
+
+    `host` is the value of its Ray label `host`, or "". The label identifies the host after its
+    address has changed.
+    """
 
     address: str
     host: str
@@ -17,25 +20,25 @@ class Machine:
     resources: Mapping[str, float]
     labels: Mapping[str, str] = field(default_factory=dict)
     away: bool = False
-    """Whether it belongs to a cluster, but not to the Ray cluster now."""
+    """Whether the host belongs to the raykube cluster but is currently not in the Ray cluster."""
 
     @property
     def pin(self) -> str:
-        """What selects this machine, also after Ray has started there again, with another id."""
+        """Return a selector for this host that stays valid when Ray restarts with a new node ID."""
         if self.address:
             return f"address={self.address}"
         return f"host={self.host}" if self.host else f"ray.io/node-id={self.node_id}"
 
     @classmethod
     def pinned(cls, pin: str) -> Machine:
-        """As much as `pin` says of one."""
+        """Return a host with only the field that `pin` specifies."""
         key, _, value = pin.partition("=")
         known = {"address": "", "host": "", "ray.io/node-id": ""} | {key: value}
         return cls(known["address"], known["host"], known["ray.io/node-id"], {})
 
 
 def same(one: Machine, other: Machine) -> bool:
-    """Ray gives a machine another id each time it joins; its label stays, or its address."""
+    """Compare hosts by label or address, because a host gets a new node ID each time it joins."""
     if one.host and other.host:
         return one.host == other.host
     return one.node_id == other.node_id or (one.address != "" and one.address == other.address)
@@ -46,8 +49,8 @@ def find(known: Machine, live: Iterable[Machine]) -> Machine | None:
 
 
 def spread(count: int, machines: Sequence[Machine]) -> list[Machine]:
-    """A machine for each of `count` actors, as evenly as can be, in an order that is stable."""
+    """Assign `count` actors to hosts, evenly and in a stable order."""
     if not machines:
-        raise ValueError("no machine to place an actor on")
+        raise ValueError("there is no host to place an actor on")
     ordered = sorted(machines, key=lambda machine: (machine.host, machine.address))
     return [ordered[index % len(ordered)] for index in range(count)]

@@ -1,5 +1,7 @@
-"""Ports of a machine that several clusters share: each cluster notes in its folder there which ones
-it has, so that they stay its own while it is stopped."""
+"""Allocates ports on hosts that several clusters share.
+
+Each cluster records its ports in its directory on that host, and so keeps them while it is stopped.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +16,13 @@ from actors import files
 from actors.placement import Machine
 
 _STEP = 10
-"""Usual ports of different kinds are less apart, so none moves to where another one is."""
+"""Default ports differ by less than this step, so a moved port never takes another default."""
 
 
 def reserve(folder: str, address: str, usual: Mapping[str, int]) -> dict[str, int]:
-    """A port for each name, on this machine: the usual one, or the next that nobody has.
+    """Reserve a port on this host for each name: its default port, or the next free one.
 
-    A name that has one already keeps it. Raises OSError.
+    A name keeps the port that was reserved for it earlier. Raises OSError.
     """
     home = os.path.dirname(folder)
     os.makedirs(home, mode=0o700, exist_ok=True)
@@ -37,7 +39,7 @@ def reserve(folder: str, address: str, usual: Mapping[str, int]) -> dict[str, in
 
 
 def _note(folder: str, address: str) -> Path:
-    """Machines may share their home folders."""
+    """Return the path of the record. It includes the address because hosts may share a home."""
     return Path(folder, f"ports-{address}.json")
 
 
@@ -49,7 +51,7 @@ def _read(note: Path) -> dict[str, int]:
 
 
 def _of_other_clusters(folder: str, address: str) -> set[int]:
-    """Also of those that are stopped."""
+    """Return the ports that other clusters have reserved, including stopped clusters."""
     notes = Path(folder).parent.glob(f"*/{_note('', address)}")
     return {port for note in notes if note.parent != Path(folder) for port in _read(note).values()}
 
@@ -63,7 +65,7 @@ def _first_free(address: str, usual: int, taken: set[int]) -> int:
 
 
 def is_free(address: str, port: int) -> bool:
-    """Whether a program can listen there now."""
+    """Return whether the port can be bound now."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

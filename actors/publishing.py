@@ -1,4 +1,4 @@
-"""Publishes what a supervisor sees: a change of state at once, numbers once a second."""
+"""Publishes the supervisor's reports: state changes at once, and counters once a second."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from actors.seams.clock import Clock, TimerHandle
 Picture = dict[str, Any]
 
 _NUMBERS_S = 1.0
-"""Actors count what they do, so that some number differs at each probe."""
+"""Counters change at every probe, so their publication is rate-limited."""
 
 
 class Publisher:
@@ -23,7 +23,7 @@ class Publisher:
         self._timer: TimerHandle | None = None
 
     def changed(self) -> None:
-        """Something may have changed."""
+        """Publish the current report if it differs from the last one."""
         picture = self._picture()
         if _states(picture) != self._published_states:
             self._publish_now()

@@ -1,4 +1,4 @@
-"""Programs that heal what does not start any more by itself."""
+"""Runs repair commands for actors that a restart does not fix."""
 
 from __future__ import annotations
 
@@ -17,18 +17,20 @@ from actors.tasks import Tasks
 log = logging.getLogger(__name__)
 
 AWAY = "is not in the Ray cluster"
-"""Of a machine, in errors."""
+"""Error messages use this phrase for a lost host, and repairs match it."""
 PAUSE_S = 60.0
-"""Between two repairs by the same command, also if the first one did not help."""
+"""The minimum time between two runs of the same command, even if the first did not help."""
 FORGOTTEN_S = 60.0
-"""Who has not failed for so long has run meanwhile."""
+"""An actor that has not failed for this long is assumed to have recovered."""
 
 
 @dataclass(frozen=True)
 class Repair:
-    """For actors of some kinds that fail with one of these errors, for `after_s` at least.
-    `arguments` are for Python; in them `{name}` is the actor's, and `{machine}` that of its
-    machine."""
+    """A command for actors of `kinds` that have failed with one of `errors` for `after_s`.
+
+    `arguments` are passed to Python. In them, `{name}` is replaced by the actor's name and
+    `{machine}` by its host.
+    """
 
     kinds: Sequence[str]
     errors: Sequence[str]
@@ -48,13 +50,13 @@ class Repair:
 
 
 class Repairs:
-    """Runs each command once at a time."""
+    """Starts repairs when they are due. A command never runs twice at the same time."""
 
     def __init__(self, known: Sequence[Repair], clock: Clock) -> None:
         self._known, self._clock = known, clock
         self._tasks = Tasks(clock)
         self._failing: dict[tuple[str, ...], tuple[float, float]] = {}
-        """Since when, and when last, by the command."""
+        """The times of the first and the latest failure, by command."""
         self._next_s: dict[tuple[str, ...], float] = {}
 
     def ended(self, spec: ActorSpec, error: str) -> None:
@@ -73,7 +75,7 @@ class Repairs:
             self._tasks.run("repair", self._run(command, repair.environment), command[-1])
 
     async def _run(self, command: tuple[str, ...], environment: Mapping[str, str]) -> None:
-        log.warning("repair begins: %s", " ".join(command))
+        log.warning("starting repair: %s", " ".join(command))
         program = await asyncio.create_subprocess_exec(
             sys.executable,
             "-P",

@@ -1,6 +1,6 @@
-"""Reads a component's config into its settings: a frozen dataclass, with a type for each.
+"""Converts a component's config into a frozen dataclass of typed settings.
 
-The docstring below a setting says what it means; scripts/generate-settings copies it to the docs.
+scripts/generate-settings copies the docstring below each setting into the docs.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from typing import Any, TypeVar, get_type_hints
 T = TypeVar("T")
 
 POSITIVE = "0 stands for the default, as null does for every setting"
-"""For `Annotated[float, POSITIVE]`."""
+"""Marks a setting for which 0 selects the default: `Annotated[float, POSITIVE]`."""
 
 
 def read(kind: type[T], config: Mapping[str, Any]) -> T:
-    """Raises ValueError for a setting that there is not, that is missing, or that is wrong."""
+    """Build the settings. Raises ValueError for an unknown, missing or invalid setting."""
     types, needed = _fields(kind)
     for name in config:
         if name not in types:
@@ -33,7 +33,7 @@ def read(kind: type[T], config: Mapping[str, Any]) -> T:
 
 
 def _fields(kind: Any) -> tuple[Mapping[str, Any], tuple[str, ...]]:
-    """The type of each field, and which have no default."""
+    """Return the type of each field, and the names of the fields without a default."""
     fields = dataclasses.fields(kind)
     needed = [f.name for f in fields if f.default is f.default_factory is dataclasses.MISSING]
     return get_type_hints(kind, include_extras=True), tuple(needed)
@@ -54,7 +54,7 @@ def _component(kind: type) -> str:
 
 
 def _converted(name: str, value: Any, type_: Any) -> Any:
-    """Numbers may be given as text, and whole ones for fractions."""
+    """Convert a scalar to the field's type. Numbers may be given as text."""
     plain = getattr(type_, "__origin__", type_)
     if plain not in (int, float, str):
         return value

@@ -1,8 +1,7 @@
-"""When to restart, when to give up on a silent actor: pure decisions, no clock and no I/O.
+"""Decides when to restart an actor, and when to kill one that does not respond. Pure.
 
-One `Supervised` follows one actor. The supervisor feeds it what happened, and acts on what it
-answers. Crash loops back off exponentially (Ray restarts a crashing actor 1.6 times a second for
-ever), and an actor that answers no probe is killed (Ray never notices one that is paused).
+Crash loops back off exponentially, whereas Ray would restart a crashing actor 1.6 times a second
+forever. An actor that responds to no probe is killed, because Ray never notices a paused actor.
 """
 
 from __future__ import annotations
@@ -14,16 +13,17 @@ from enum import StrEnum
 class Phase(StrEnum):
     STARTING = "starting"
     RUNNING = "running"
-    WAITING = "waiting"  # in back-off, or held down on purpose
-    AWAY = "away"  # its machine is not there
+    WAITING = "waiting"  # In back-off, or held down on purpose.
+    AWAY = "away"  # The actor's host is not in the Ray cluster.
     STOPPED = "stopped"
 
 
 @dataclass(frozen=True)
 class Policy:
-    """`start_timeout_s` bounds a start, `silence_max_s` the time without an answer to probes.
+    """The timeouts and back-off of supervision.
 
-    Neither counts the time for which the machine had no processor for the actor.
+    `start_timeout_s` limits a start, and `silence_max_s` the time without a response to probes.
+    Time that the actor spends waiting for a CPU counts towards neither.
     """
 
     first_delay_s: float = 0.1
@@ -38,7 +38,7 @@ class Policy:
 
 @dataclass
 class Supervised:
-    """The story of one actor: its phase, and what its failures so far have earned it."""
+    """The supervision state of one actor: its phase and its recent failures."""
 
     policy: Policy
     phase: Phase = Phase.STOPPED
@@ -50,7 +50,7 @@ class Supervised:
     last_error: str = ""
 
     def starting(self) -> None:
-        """Also when its machine is looked for again: until that is there, it is away."""
+        """Record a start attempt. An actor whose host is missing stays in the phase AWAY."""
         self.phase = Phase.AWAY if self.phase is Phase.AWAY else Phase.STARTING
         self.silent_s = 0.0
 
@@ -59,7 +59,7 @@ class Supervised:
         self.running_since = now
 
     def exited(self, now: float, error: str) -> float:
-        """It is gone without being told to. Returns the seconds to wait before the next start."""
+        """Record an exit, and return the delay before the next start."""
         if self.phase is Phase.RUNNING and now - self.running_since >= self.policy.forgiven_after_s:
             self.failures_in_a_row = 0
         self.phase = Phase.WAITING
@@ -73,21 +73,21 @@ class Supervised:
         return max(backoff_s, self.held_until - now)
 
     def missed(self, error: str) -> float:
-        """Its machine is not there, which is no failure of its own. As `exited`."""
+        """Record that the actor's host is missing, without back-off. Return the retry delay."""
         self.phase = Phase.AWAY
         self.last_error = error
         return self.policy.look_for_machine_s
 
     def probed(self, answered: bool, took_s: float = 0.0, starved_s: float = 0.0) -> bool:
-        """A probe ended. Returns whether the actor must be killed for its silence.
+        """Record a probe, and return whether the actor must be killed for not responding.
 
-        `starved_s`: how much of `took_s` the actor waited for a processor.
+        `starved_s` is the part of `took_s` in which the actor waited for a CPU.
         """
         self.silent_s = 0.0 if answered else self.silent_s + max(0.0, took_s - starved_s)
         return self.silent_s >= self.policy.silence_max_s
 
     def hold(self, until: float) -> None:
-        """Do not start it again before `until` (fault injection: a machine that stays off)."""
+        """Prevent a restart before `until`. Fault injection uses this to keep an actor down."""
         self.held_until = until
 
     def stopped(self) -> None:

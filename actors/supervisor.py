@@ -1,8 +1,8 @@
-"""The supervisor: keeps every actor of a cluster running, on whatever host gives it processes.
+"""The supervisor keeps every actor of a cluster running.
 
-It starts all actors at once (components wait for one another themselves), watches each one's end,
-probes each one's health, restarts with back-off and publishes where everything is. Decisions are
-`actors.supervision`; this module does what they say.
+It starts all actors at once, since components wait for one another themselves. It then probes each
+actor's health, restarts actors with back-off, and publishes their states and addresses. The
+decisions are made in `actors.supervision`.
 """
 
 from __future__ import annotations
@@ -28,31 +28,31 @@ log = logging.getLogger(__name__)
 
 
 class ActorHandle(Protocol):
-    """A process (or its stand-in) that runs one actor's components."""
+    """A real or simulated process that runs one actor's components."""
 
     @property
     def pid(self) -> int: ...
 
     async def start(self) -> Mapping[str, Any]:
-        """Start its components; returns facts such as `addresses`. Raises ComponentFailed."""
+        """Start the components, and return facts such as `addresses`. Raises ComponentFailed."""
         ...
 
     async def ended(self) -> str:
-        """Wait until it is gone; returns why."""
+        """Wait until the process has exited, and return the cause."""
         ...
 
     async def health(self) -> Health: ...
 
     def starved_s(self) -> float:
-        """For how long, since the last call, the machine had no processor for it."""
+        """Return how long the process has waited for a CPU since the last call."""
         ...
 
     async def stop(self) -> None:
-        """Ask it to stop in order, then make sure that it is gone."""
+        """Stop the components gracefully, and then make sure that the process has exited."""
         ...
 
     async def kill(self) -> None:
-        """End it at once, as SIGKILL does."""
+        """Kill the process immediately, as SIGKILL does."""
         ...
 
     async def inject(self, injection: Injection) -> dict[str, Evidence]:
@@ -62,13 +62,13 @@ class ActorHandle(Protocol):
 
 class Host(Protocol):
     async def spawn(self, spec: ActorSpec) -> ActorHandle:
-        """Create the process; nothing in it is started yet. Raises MachineAway."""
+        """Create the process without starting its components. Raises MachineAway."""
         ...
 
 
 @dataclass
 class _Charge:
-    """One actor in the supervisor's care."""
+    """The supervisor's record of one actor."""
 
     spec: ActorSpec
     state: Supervised
@@ -76,15 +76,15 @@ class _Charge:
     health: Health = field(default_factory=lambda: Health(False, "not started"))
     facts: Mapping[str, Any] = field(default_factory=dict)
     wake: asyncio.Event = field(default_factory=asyncio.Event)
-    """Ends the wait before the next start."""
+    """Setting this event cuts the delay before the next start short."""
     care: asyncio.Task[None] | None = None
-    """Runs it, life after life."""
+    """The task that starts and restarts the actor."""
 
 
 NO_RESPONSE = "does not answer"
 """The published detail of an actor whose health probe has timed out."""
 _LATE_S = 0.5
-"""How long an answer may take before it is measured whether the actor gets a processor."""
+"""After a probe has taken this long, the actor's wait for a CPU is measured."""
 _LOOK_S = 5.0
 """How often to check whether a starting actor waits for a CPU."""
 Publish = Callable[[dict[str, Any]], None]
@@ -92,7 +92,7 @@ Ended = Callable[[ActorSpec, str], None]
 
 
 class Supervisor:
-    """Runs `specs` on `host` until `stop`. `publish` is given the picture when it has changed."""
+    """Runs `specs` on `host` until `stop`, and calls `publish` when their state has changed."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class Supervisor:
             self._look_after(charge)
 
     async def stop(self) -> None:
-        """Stop every actor, those that others depend on last; afterwards none of them runs."""
+        """Stop every actor, each before the actors that it depends on."""
         self._stopping = True
         await self._tasks.stop()
         for wave in stop_waves([charge.spec for charge in self._charges.values()]):
@@ -136,15 +136,15 @@ class Supervisor:
         self._publisher.stop()
 
     def picture(self) -> dict[str, Any]:
-        """JSON-like: every actor's kind, host, pid, addresses, phase, readiness and restarts."""
+        """Return every actor's kind, host, pid, addresses, phase, readiness and restart count."""
         return {name: _describe(charge) for name, charge in self._charges.items()}
 
     def host(self, name: str) -> str:
-        """Where one actor must stand: see `ActorSpec`."""
+        """Return the host that an actor is pinned to: see `ActorSpec`."""
         return self._charge(name).spec.host
 
     async def kill(self, name: str, *, hold_s: float = 0.0) -> int:
-        """SIGKILL one actor; it is restarted with back-off, and not before `hold_s`."""
+        """Kill an actor and return its pid. It restarts with back-off, but not before `hold_s`."""
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
@@ -154,7 +154,7 @@ class Supervisor:
         return pid
 
     async def release(self, name: str) -> None:
-        """Start one actor now that is held down, or waits for the next try."""
+        """Immediately start an actor that is held down or in back-off."""
         charge = self._charge(name)
         if charge.state.phase is not Phase.WAITING:
             raise NotFound(f"{name} is not held down ({charge.state.phase})")
@@ -162,7 +162,7 @@ class Supervisor:
         charge.wake.set()
 
     async def restart(self, name: str) -> None:
-        """Have one actor stop in order; it starts again at once."""
+        """Stop an actor gracefully. It is then started again."""
         charge = self._charge(name)
         if charge.handle is None:
             raise NotFound(f"{name} is not running ({charge.state.phase})")
@@ -189,9 +189,9 @@ class Supervisor:
                 self._publisher.changed()
 
     async def configure(self, name: str, settings: Mapping[str, Any]) -> None:
-        """Start an actor again, at once, with other settings of its first component.
+        """Restart an actor with changed settings for its first component.
 
-        One that runs with these settings already is left alone.
+        An actor that already has these settings keeps running.
         """
         charge = self._charge(name)
         changed = with_settings(charge.spec, settings)
@@ -202,18 +202,18 @@ class Supervisor:
                 await charge.handle.kill()
 
     def add(self, spec: ActorSpec) -> None:
-        """Start one more actor, unless there is one of that name."""
+        """Start another actor, unless one of that name exists."""
         if spec.name not in self._charges:
             charge = self._charges[spec.name] = _Charge(spec, Supervised(self._policy))
             self._look_after(charge)
 
     async def replace(self, spec: ActorSpec) -> None:
-        """Have another actor of that name, perhaps on another machine."""
+        """Replace the actor of that name, possibly on another host."""
         await self.remove(spec.name)
         self.add(spec)
 
     async def remove(self, name: str) -> None:
-        """Stop one actor for good."""
+        """Stop an actor permanently."""
         charge = self._charge(name)
         if charge.care is not None:
             await end(charge.care)
@@ -244,7 +244,7 @@ class Supervisor:
             self._ended(charge.spec, error)
             charge.handle, charge.health = None, Health(False, self._why_down(charge, error))
             if not was_away or charge.state.phase is not Phase.AWAY:
-                text = "%s ended (%s); starting again in %.1f s"
+                text = "%s exited (%s); restarting it in %.1f s"
                 log.warning(text, charge.spec.name, error, delay_s)
             self._publisher.changed()
             timer = self._clock.call_later(delay_s, charge.wake.set)
@@ -259,7 +259,7 @@ class Supervisor:
         return f"held down until {until:%Y-%m-%d %H:%M:%S}"
 
     async def _run_once(self, charge: _Charge) -> str:
-        """One life of an actor, from spawn to end. Returns why it ended."""
+        """Spawn and start an actor, wait for its exit, and return the cause."""
         charge.wake.clear()
         charge.state.starting()
         self._publisher.changed()
@@ -269,7 +269,7 @@ class Supervisor:
         try:
             charge.handle = await self._host.spawn(spec)
             if spec is not charge.spec:
-                raise ActorError("it is to start with other settings")
+                raise ActorError("its settings changed during the start")
             charge.facts = await self._started(charge.handle, spec.name)
         except MachineAway:
             raise
@@ -286,7 +286,7 @@ class Supervisor:
             probing.cancel()
 
     async def _started(self, handle: ActorHandle, name: str) -> Mapping[str, Any]:
-        """Raises ActorError; also for one that had the time to start, and did not."""
+        """Start the actor's components. Raises ActorError, also if the start times out."""
         starting = self._tasks.run("start", handle.start(), name, expected=ActorError)
         left_s = self._policy.start_timeout_s
         try:
@@ -303,7 +303,8 @@ class Supervisor:
     async def _probe(self, charge: _Charge, handle: ActorHandle) -> None:
         while True:
             begun_s = self._clock.now()
-            late = self._clock.call_later(_LATE_S, handle.starved_s)  # counts from then on
+            # This call resets the CPU wait counter.
+            late = self._clock.call_later(_LATE_S, handle.starved_s)
             try:
                 async with asyncio.timeout(self._policy.probe_timeout_s):
                     charge.health = await handle.health()
@@ -340,11 +341,11 @@ class Supervisor:
 
 
 STOP_ORDER = ("fleet", "node", "scheduler", "controller-manager", "api-server", "store")
-"""The order in which kinds stop: a component before those that it writes to."""
+"""Kinds stop in this order, so that a component stops before those that it writes to."""
 
 
 def stop_waves(specs: list[ActorSpec]) -> list[list[str]]:
-    """Names by wave; kinds that `STOP_ORDER` does not name stop first."""
+    """Group actors that can stop together. Kinds outside `STOP_ORDER` stop first."""
     rank = {kind: position for position, kind in enumerate(STOP_ORDER)}
     waves: dict[int, list[str]] = {}
     for spec in specs:
@@ -353,7 +354,7 @@ def stop_waves(specs: list[ActorSpec]) -> list[list[str]]:
 
 
 def with_settings(spec: ActorSpec, settings: Mapping[str, Any]) -> ActorSpec:
-    """The spec with these values in the config of its first component."""
+    """Return the spec with these values added to the config of its first component."""
     first, *others = spec.components
     changed = replace(first, config={**first.config, **settings})
     return replace(spec, components=(changed, *others))

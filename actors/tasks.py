@@ -1,9 +1,9 @@
-"""The one owner of background work: it does not end in silence, and it ends with its owner.
+"""Owns background tasks, so that no task fails silently or outlives its owner.
 
-A component, or a part of one, has a `Tasks` and stops it. Loops are kept: started again after an
-exception that they did not expect. Other work runs once. Either way the failure is logged with what
-it was about, counted, and told in the component's health (`actors.failures`). What a function
-starts and waits for itself needs no owner: `alongside`, `asyncio.gather`, `asyncio.TaskGroup`.
+A component, or a part of one, has a `Tasks` and stops it. A loop is restarted after an unexpected
+exception, and other work runs once. In both cases the failure is logged with its object, counted,
+and reported in the component's health (`actors.failures`). Tasks that a function starts and awaits
+itself need no owner: use `alongside`, `asyncio.gather` or `asyncio.TaskGroup`.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ Expected = type[Exception] | tuple[type[Exception], ...]
 
 
 class Tasks:
-    """`kind` names the work in metrics, so there are few of them; `about` names its object.
+    """A group of background tasks.
 
-    The clock is that of the seams; only what is never simulated may leave it out.
+    `kind` labels a task in metrics, so it must have few values. `about` names the task's object in
+    logs. Code that may be simulated must pass the clock of its seams.
     """
 
     def __init__(self, clock: Clock | None = None) -> None:
@@ -38,7 +39,7 @@ class Tasks:
     def keep(
         self, kind: str, work: Callable[[], Awaitable[None]], about: str = ""
     ) -> asyncio.Task[None]:
-        """Await `work()` until it returns; after an exception again, with bounded back-off."""
+        """Run `work()` until it returns, and restart it with bounded back-off after exceptions."""
         return self.run(kind, self._keep(kind, work, about), about)
 
     def run(
@@ -48,9 +49,10 @@ class Tasks:
         about: str = "",
         expected: Expected = (),
     ) -> asyncio.Task[T]:
-        """Do it once. `expected`: failures that are only for who awaits the task."""
+        """Run `work` once. `expected` exceptions are not reported: the awaiting caller gets them."""
         task = asyncio.create_task(work, name=f"{kind} {about}" if about else kind)
-        self._running[task] = kind, about, expected  # in order: simulations are repeated
+        # A dict keeps the order, which simulations need to replay.
+        self._running[task] = kind, about, expected
         task.add_done_callback(self._ended)
         return task
 
@@ -60,7 +62,7 @@ class Tasks:
         self.failures.add(kind, about, error, self._clock.now())
 
     async def stop(self) -> None:
-        """Cancel everything, and wait until it has ended. May be called by one of the tasks."""
+        """Cancel all tasks and wait for them. One of the tasks may call this."""
         while tasks := [task for task in self._running if task is not asyncio.current_task()]:
             await end(*tasks)
 
@@ -85,22 +87,23 @@ class Tasks:
 
 
 def _report(kind: str, about: str, error: BaseException) -> None:
-    """The loop's handler logs it with its traceback; a simulation's takes it for a violation."""
+    """Pass a failure to the loop's handler, which logs it. In a simulation it is a violation."""
     message = f"{kind} {about}".rstrip() + " failed"
     context = {"message": message, "exception": error}
     asyncio.get_running_loop().call_exception_handler(context)
 
 
 def _is_cancelled(error: BaseException) -> bool:
-    """Whether this task is to end, and not only something that it waited for."""
+    """Return whether the current task was cancelled, and not only a future that it awaited."""
     task = asyncio.current_task()
     return isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling() > 0
 
 
 def _tell_unseen(task: asyncio.Future[Any]) -> None:
-    error = task.exception() if task._log_traceback else None  # asyncio's mark: nobody has asked
+    # asyncio clears this flag once the exception is retrieved.
+    error = task.exception() if task._log_traceback else None
     if error is not None and not isinstance(error, OSError):
-        _report("work", "beside other work", error)
+        _report("work", "in a concurrent task", error)
 
 
 async def wait_for(work: Awaitable[T], timeout_s: float | None) -> T:
@@ -114,7 +117,7 @@ async def wait_for(work: Awaitable[T], timeout_s: float | None) -> T:
 
 
 async def end(*tasks: asyncio.Future[Any]) -> None:
-    """Cancel them and wait until they have ended, however they do."""
+    """Cancel the tasks and wait until they are done, whatever their outcome."""
     for task in tasks:
         task.cancel()
     if tasks:
@@ -123,9 +126,10 @@ async def end(*tasks: asyncio.Future[Any]) -> None:
 
 @contextlib.asynccontextmanager
 async def alongside(*works: Awaitable[Any]) -> AsyncIterator[list[asyncio.Future[Any]]]:
-    """Run them beside the body; at its end what still runs is cancelled and waited for.
+    """Run `works` concurrently with the body, and cancel and await them when the body exits.
 
-    What they raise is for the body. If it did not look, only broken links go unreported.
+    The body should retrieve their exceptions. Those that it does not retrieve are reported, except
+    for OSError.
     """
     tasks: list[asyncio.Future[Any]] = [asyncio.ensure_future(work) for work in works]
     try:

@@ -1,5 +1,4 @@
-"""TLS contexts: from files, for links in which both sides prove who they are, and for servers of
-others."""
+"""Builds TLS contexts for mutually authenticated connections and for third-party servers."""
 
 from __future__ import annotations
 
@@ -8,7 +7,7 @@ from collections.abc import Mapping
 
 
 def server_context(files: Mapping[str, str], *, require_client: bool = True) -> ssl.SSLContext:
-    """A server's context. `files`: paths under `ca`, `cert` and `key` (PEM)."""
+    """Return a server context. `files` has the paths of PEM files under `ca`, `cert` and `key`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _load(context, files)
     context.verify_mode = ssl.CERT_REQUIRED if require_client else ssl.CERT_OPTIONAL
@@ -16,17 +15,17 @@ def server_context(files: Mapping[str, str], *, require_client: bool = True) -> 
 
 
 def client_context(files: Mapping[str, str]) -> ssl.SSLContext:
-    """A client's context; `cert` and `key` may be missing where no client identity is needed."""
+    """Return a client context. `cert` and `key` are optional."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     _load(context, files)
     return context
 
 
 def public_context(authorities: str) -> ssl.SSLContext:
-    """For servers that others run. `authorities`: PEM, or "" for those of this machine.
+    """Return a context for third-party servers. `authorities` is PEM, or "" for the host's CAs.
 
-    As in Go each of them is trusted by itself, and certificates need no more than they always did:
-    Python 3.13 refuses authorities whose extensions are not marked as critical.
+    As in Go, an intermediate CA is trusted on its own. Strict X.509 checks are off, because with
+    them Python 3.13 rejects CAs whose extensions are not marked as critical.
     """
     context = ssl.create_default_context(cadata=authorities or None)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -36,7 +35,7 @@ def public_context(authorities: str) -> ssl.SSLContext:
 
 
 def unverified_context() -> ssl.SSLContext:
-    """For servers that may show any certificate."""
+    """Return a client context that accepts any server certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.check_hostname = False
