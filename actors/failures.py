@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 
+from actors.backoff import exponential_s
 from actors.component import Health
 
 FIRST_DELAY_S, DELAY_MAX_S = 0.1, 30.0
@@ -31,11 +32,6 @@ class Trouble:
     text: str
     in_a_row: int
     until_s: float
-
-
-def delay_s(in_a_row: int) -> float:
-    """Return the back-off before a loop's next attempt: 0.1 s, doubling up to 30 s."""
-    return float(min(FIRST_DELAY_S * 2 ** min(in_a_row - 1, 20), DELAY_MAX_S))
 
 
 def steady_s(ran_s: float) -> float:
@@ -64,7 +60,7 @@ class Failures:
         name = f"{kind} {about}".rstrip()
         old = self._troubles.get(name)
         in_a_row = 1 + (old.in_a_row if old is not None and now_s < old.until_s else 0)
-        wait_s = delay_s(in_a_row)
+        wait_s = exponential_s(in_a_row, FIRST_DELAY_S, DELAY_MAX_S)
         self._tell(name, Trouble(said(error), in_a_row, now_s + wait_s + steady_s(ran_s)))
         return wait_s
 

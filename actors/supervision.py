@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+from actors.backoff import exponential_s
+
 
 class Phase(StrEnum):
     STARTING = "starting"
@@ -66,9 +68,8 @@ class Supervised:
         self.restarts += 1
         self.failures_in_a_row += 1
         self.last_error = error
-        backoff_s = min(
-            self.policy.first_delay_s * 2.0 ** min(self.failures_in_a_row - 1, 20),
-            self.policy.delay_max_s,
+        backoff_s = exponential_s(
+            self.failures_in_a_row, self.policy.first_delay_s, self.policy.delay_max_s
         )
         return max(backoff_s, self.held_until - now)
 

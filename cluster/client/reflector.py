@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncGenerator, Callable
 from typing import Any, cast
 
-from cluster.client.backoff import Backoff
+from actors.backoff import Backoff
 from cluster.client.errors import ClientError
 from cluster.client.rest import Client, Object
 from cluster.client.timeouts import IdleTimeout
@@ -15,6 +15,8 @@ from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
 
 log = logging.getLogger(__name__)
+
+RETRY_S = 0.1, 5.0
 
 
 def _lean(obj: Object) -> Object:
@@ -51,7 +53,7 @@ class Reflector:
         self._apply = apply
         self._reduce = reduce
         self._version = ""
-        self._backoff = Backoff(client.seams.randomness)
+        self._backoff = Backoff(*RETRY_S)
         self.relists = 0
         self.last_error: Exception | None = None
 
@@ -83,7 +85,8 @@ class Reflector:
         if repr(error) != repr(self.last_error):
             log.info("%s: %s", self._resource.group_resource, error)
         self.last_error = error
-        await self._client.seams.clock.sleep(self._backoff.next_s())
+        jitter = 1 + self._client.seams.randomness.random() / 2
+        await self._client.seams.clock.sleep(self._backoff.next_s() * jitter)
 
     async def _list(self) -> None:
         self.relists += 1

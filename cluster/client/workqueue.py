@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
+from actors.backoff import exponential_s
 from actors.seams import Clock
 from actors.seams.clock import TimerHandle
 from cluster.client.queue_metrics import QueueMetrics
@@ -78,7 +79,7 @@ class WorkQueue:
         failures = self._failures.get(key, 0)
         self.metrics.retries += 1
         self._failures[key] = failures + 1
-        self.add_after(key, min(self._first_s * 2.0 ** min(failures, 60), self._max_s))
+        self.add_after(key, exponential_s(failures + 1, self._first_s, self._max_s))
 
     def forget(self, key: str) -> None:
         """The key was worked on without an error: its back-off starts afresh."""

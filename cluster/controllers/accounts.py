@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import Any
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from cluster.client import Client, ClientError
 from cluster.machinery.status import ApiError
@@ -71,14 +72,13 @@ class Accounts:
         self._clients[name].token = await self._token(name)
 
     async def _token(self, name: str) -> str:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         while True:
             try:
                 return await self._request(name)
             except (ApiError, ClientError) as error:
                 log.warning("no token for the controllers' account %s yet: %s", name, error)
-            await self._seams.clock.sleep(delay_s)
-            delay_s = min(delay_s * 2, RETRY_S[1])
+            await self._seams.clock.sleep(backoff.next_s())
 
     async def _request(self, name: str) -> str:
         request: dict[str, object] = {

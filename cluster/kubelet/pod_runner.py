@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from actors import failures
+from actors.backoff import exponential_s
 from actors.tasks import Tasks
 from cluster.client import ClientError
 from cluster.client.pods import remove_now
@@ -220,7 +221,7 @@ class PodRunner:
         if self._is_going and not self._is_broken and not isinstance(error, OSError):
             self._is_broken = True
             return 0.0
-        return float(min(_RETRY_S * 2 ** min(self._failed_syncs - 1, 10), _RETRY_MAX_S))
+        return exponential_s(self._failed_syncs, _RETRY_S, _RETRY_MAX_S)
 
     async def _end_anyway(self) -> None:
         """The usual way to the end is closed to this pod by a fault of ours."""

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from cluster.client import Client, ClientError
 from cluster.kubelet.certificate_files import CertificateFile, Pair
@@ -74,17 +75,16 @@ class Rotation:
         self._failures = 0
 
     async def run(self) -> None:
-        retry_s = RETRY_S
+        backoff = Backoff(RETRY_S, RETRY_MAX_S)
         while True:
             await self._seams.clock.sleep(self._due_in_s(self._file.current()))
             try:
                 await self.renew()
-                retry_s = RETRY_S
+                backoff.reset()
             except (ApiError, ClientError, RequestDenied, ValueError, OSError) as error:
                 log.warning("the %s certificate is not renewed: %s", self._wanted.usage, error)
                 self._failures += 1
-                await self._seams.clock.sleep(retry_s)
-                retry_s = min(2 * retry_s, RETRY_MAX_S)
+                await self._seams.clock.sleep(backoff.next_s())
 
     def metrics(self) -> list[str]:
         """Lines of Prometheus text."""

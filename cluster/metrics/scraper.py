@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from actors.backoff import exponential_s
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client
@@ -150,7 +151,7 @@ class Scraper:
                 text = await self._get(place)
             except (ClientError, OSError, ssl.SSLError, _NoMetricsError) as error:
                 failures = pause.failures + 1
-                wait_s = min(self._resolution_s * 2 ** min(failures, 8), BACKOFF_MAX_S)
+                wait_s = exponential_s(failures + 1, self._resolution_s, BACKOFF_MAX_S)
                 self._pauses[place] = _Pause(failures, now_s + wait_s)
                 log.info("node %s does not tell what it uses: %s", ", ".join(names[:3]), error)
                 return

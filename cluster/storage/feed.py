@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.seams.clock import TimerHandle
 from actors.tasks import Tasks
@@ -129,12 +130,12 @@ class Feed:
     # -- following the store -----------------------------------------------------------------
 
     async def _run(self) -> None:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         while True:
             try:
                 if not self.ready.is_set():
                     await self._load()
-                delay_s = RETRY_S[0]
+                backoff.reset()
                 await self._follow()
             except Compacted:
                 log.warning("the store compacted revision %d: loading again", self.revision)
@@ -144,8 +145,7 @@ class Feed:
             except Exception as error:  # a change could not be applied: loading again
                 self._tasks.failed("watch cache", error)
                 self.ready.clear()
-            await self._seams.clock.sleep(delay_s)
-            delay_s = min(delay_s * 2, RETRY_S[1])
+            await self._seams.clock.sleep(backoff.next_s())
 
     async def _load(self) -> None:
         """Begin with a state of the past: what happened since then is followed as it happened.

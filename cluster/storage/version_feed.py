@@ -11,6 +11,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.machinery import status
@@ -95,17 +96,16 @@ class VersionFeed:
             self._task = self._tasks.keep("conversion", self._run)
 
     async def _run(self) -> None:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         while self._behind:
             try:
                 await (self._reload() if self._anew else self._convert())
             except (ApiError, StoreError) as error:
                 self._fail(error)
-                await self._seams.clock.sleep(delay_s)
-                delay_s = min(delay_s * 2, RETRY_S[1])
+                await self._seams.clock.sleep(backoff.next_s())
             else:
                 self._problem = None
-                delay_s = RETRY_S[0]
+                backoff.reset()
                 self._wake()
 
     async def _reload(self) -> None:

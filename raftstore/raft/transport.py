@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Any
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.seams.network import Listener
 from actors.tasks import Tasks
@@ -258,8 +259,7 @@ class PeerTransport:
     # ---- dialling
 
     async def _keep_linked(self, peer: str) -> None:
-        shortest_s, longest_s = BACK_OFF_S
-        back_off_s, attempt = shortest_s, 0
+        backoff, attempt = Backoff(*BACK_OFF_S), 0
         while peer in self._targets:
             addresses = self._targets[peer]
             began_s = self._seams.clock.now()
@@ -270,10 +270,9 @@ class PeerTransport:
             else:
                 await self._serve(peer, link)
                 if self._seams.clock.now() - began_s > SHORT_LIFE_S:
-                    back_off_s = shortest_s
+                    backoff.reset()
             attempt += 1
-            await self._seams.clock.sleep(back_off_s * self._seams.randomness.uniform(0.5, 1))
-            back_off_s = min(2 * back_off_s, longest_s)
+            await self._seams.clock.sleep(backoff.next_s() * self._seams.randomness.uniform(0.5, 1))
 
     async def _dial(self, peer: str, address: str) -> Outgoing:
         assert self.identity is not None

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
@@ -50,7 +51,7 @@ class Autoregister:
         await self._tasks.stop()
 
     async def _run(self) -> None:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         self._changed.set()
         await self._feed.ready.wait()
         while True:
@@ -58,12 +59,12 @@ class Autoregister:
             self._changed.clear()
             try:
                 await self._reconcile()
-                self.done, delay_s = True, RETRY_S[0]
+                self.done = True
+                backoff.reset()
                 await self._seams.clock.sleep(SETTLE_S)
             except (ApiError, StoreError, TimeoutError) as error:
                 log.info("APIServices have to wait: %s", error)
-                await self._seams.clock.sleep(delay_s)
-                delay_s = min(delay_s * 2, RETRY_S[1])
+                await self._seams.clock.sleep(backoff.next_s())
                 self._changed.set()
 
     async def _reconcile(self) -> None:

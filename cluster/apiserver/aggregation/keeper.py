@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.aggregation import messages
@@ -123,18 +124,20 @@ class Keeper:
     # -- one of them ---------------------------------------------------------------------------
 
     async def _follow(self, name: str, wake: asyncio.Event) -> None:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         while True:
             wake.clear()
             service = next((s for s in self._registered.remote if s.name == name), None)
             try:
                 if service is not None and await self._check(service):
                     delay_s = AGAIN_S
+                    backoff.reset()
                 else:
-                    delay_s = RETRY_S[0] if delay_s == AGAIN_S else min(delay_s * 2, RETRY_S[1])
+                    delay_s = backoff.next_s()
             except (ApiError, StoreError, TimeoutError) as error:
                 log.info("the state of %s is not written: %s", name, error)
-                delay_s = RETRY_S[0]
+                backoff.reset()
+                delay_s = backoff.next_s()
             except Exception as error:
                 self._tasks.failed("APIService", error, name)
                 delay_s = RETRY_S[1]

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable
 from functools import partial
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.context import ServedResource
@@ -53,7 +54,7 @@ class DefinitionController:
         return self._parts.seams
 
     async def _run(self) -> None:
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         self._changed.set()
         while True:
             await self._changed.wait()
@@ -61,11 +62,10 @@ class DefinitionController:
             try:
                 await self._parts.feed.ready.wait()
                 await self._decide()
-                delay_s = RETRY_S[0]
+                backoff.reset()
             except (ApiError, StoreError, TimeoutError) as error:
                 log.info("definitions have to wait: %s", error)
-                await self._seams.clock.sleep(delay_s)
-                delay_s = min(delay_s * 2, RETRY_S[1])
+                await self._seams.clock.sleep(backoff.next_s())
                 self._changed.set()
 
     async def _decide(self) -> None:
@@ -110,7 +110,7 @@ class DefinitionController:
 
     async def _finish(self, crd: Object) -> None:
         """Delete all objects, wait until they are gone, then let the definition go."""
-        delay_s = RETRY_S[0]
+        backoff = Backoff(*RETRY_S)
         while True:
             try:
                 if await self._empty(crd):
@@ -120,8 +120,7 @@ class DefinitionController:
                                       "CustomResource deletion is in progress")  # fmt: skip
             except (ApiError, StoreError, TimeoutError) as error:
                 log.info("objects of %s are not deleted yet: %s", meta.name(crd), error)
-            await self._seams.clock.sleep(delay_s)
-            delay_s = min(delay_s * 2, RETRY_S[1])
+            await self._seams.clock.sleep(backoff.next_s())
 
     async def _empty(self, crd: Object) -> bool:
         """One pass of deleting; whether nothing was left to delete."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from actors.backoff import exponential_s
 from cluster.controllers import pods
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.workloads import adoption, revisions
@@ -96,7 +97,7 @@ class DaemonSetController(Controller):
             if until_s > now_s:
                 waits.append(until_s - now_s)
                 continue
-            wait_s = min(BACKOFF_S[0] * 2.0 ** min(count, 20), BACKOFF_S[1])
+            wait_s = exponential_s(count + 1, *BACKOFF_S)
             self._ended[key, node] = (count + 1, now_s + wait_s)
             failed = pods.phase(pod) == "Failed"
             word, kind = ("failed", "Warning") if failed else ("succeeded", "Normal")

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from actors.backoff import exponential_s
 from cluster.controllers import pods
 from cluster.controllers.workloads import job_indexes
 from cluster.controllers.workloads.job_policies import (
@@ -255,8 +256,7 @@ class View:
 
 def backoff_s(failures: int) -> float:
     """10 s after the first failure, twice as long after each more, 10 minutes at most."""
-    first_s, limit_s = BACKOFF_S
-    return min(first_s * 2.0 ** min(failures - 1, 30), limit_s) if failures > 0 else 0.0
+    return exponential_s(failures, *BACKOFF_S) if failures > 0 else 0.0
 
 
 def finished_s(pod: Object) -> float:

@@ -6,6 +6,7 @@ import asyncio
 import logging
 
 from actors import tasks
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
@@ -50,14 +51,15 @@ class SliceRemoval:
     async def _remove(self, driver: str = "") -> None:
         selector = f"spec.nodeName={self._node}"
         selector += f",spec.driver={driver}" if driver else ""
-        wait_s = _RETRY_S
+        backoff = Backoff(2 * _RETRY_S, _RETRY_MAX_S)
         while True:
             try:
                 await self._client.delete_collection(SLICES, field_selector=selector)
                 return
             except ClientError:  # no server yet: at once when there is one, before drivers come
                 wait_s = _RETRY_S
+                backoff.reset()
             except ApiError as error:
                 log.warning("resource slices of this node are not removed yet: %s", error)
-                wait_s = min(2 * wait_s, _RETRY_MAX_S)
+                wait_s = backoff.next_s()
             await self._clock.sleep(wait_s)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from email.utils import mktime_tz, parsedate_tz
 
+from actors.backoff import exponential_s
+
 RETRIES = 4
 DELAY_S_MAX = 30.0
 """A longer Retry-After fails the pull, which leaves the waiting to the kubelet's back-off."""
@@ -17,7 +19,7 @@ def delay_s(status: int, retry_after: str, attempt: int, wall_s: float) -> float
         return None
     requested_s = _requested_s(retry_after.strip(), wall_s)
     if requested_s is None:
-        return _FIRST_DELAY_S * 2.0**attempt
+        return exponential_s(attempt + 1, _FIRST_DELAY_S, DELAY_S_MAX)
     return max(requested_s, 0.0) if requested_s <= DELAY_S_MAX else None
 
 

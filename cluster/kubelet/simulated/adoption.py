@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from actors.backoff import exponential_s
 from cluster.kubelet import pod_worker
 from cluster.kubelet.backoff import Backoff, Limits
 from cluster.kubelet.runtimes.base import Container
@@ -26,7 +27,7 @@ def adopted(pod: Object, now_s: float) -> Life:
 def _backoff(container: Container) -> Backoff:
     """As if every restart so far had come soon after the one before."""
     limits = Limits()
-    delay_s = min(limits.initial_s * 2.0 ** min(container.attempt - 1, 60), limits.max_s)
+    delay_s = exponential_s(container.attempt, limits.initial_s, limits.max_s)
     return Backoff(delay_s, container.started_at_s)
 
 

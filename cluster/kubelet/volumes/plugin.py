@@ -6,16 +6,18 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Protocol, runtime_checkable
 
+from actors.backoff import exponential_s
+
 Object = dict[str, Any]
 Objects = Mapping[tuple[str, str], Object | None]
 
 
-_RETRY_S, _RETRY_MAX_S, _DOUBLED = 0.5, 30.0, 6
+_RETRY_S, _RETRY_MAX_S = 0.5, 30.0
 
 
 def retry_after_s(tries: int) -> float:
     """Soon at first: a volume is often just being attached, or its claim bound."""
-    return float(min(_RETRY_S * 2 ** min(tries - 1, _DOUBLED), _RETRY_MAX_S))
+    return exponential_s(tries, _RETRY_S, _RETRY_MAX_S)
 
 
 class NotReady(Exception):

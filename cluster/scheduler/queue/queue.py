@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from actors.backoff import exponential_s
 from actors.seams import Clock
 from actors.seams.clock import TimerHandle
 from cluster.scheduler.framework.events import ClusterEvent
@@ -242,8 +243,8 @@ class SchedulingQueue:
     def _back_off(self, pod: Waiting, *, may_be_early: bool = False) -> None:
         left_s = 0.0
         if pod.attempts:
-            delay_s = self._first_backoff_s * 2.0 ** min(pod.attempts - 1, 30)
-            left_s = pod.failed_s + min(delay_s, self._max_backoff_s) - self._clock.now()
+            delay_s = exponential_s(pod.attempts, self._first_backoff_s, self._max_backoff_s)
+            left_s = pod.failed_s + delay_s - self._clock.now()
         if left_s <= 0:
             self._activate(pod)
         elif pod.key not in self._timers:
