@@ -51,7 +51,7 @@ class Tasks:
     ) -> asyncio.Task[T]:
         """Run `work` once. `expected` exceptions are not reported: the awaiting caller gets them."""
         task = asyncio.create_task(work, name=f"{kind} {about}" if about else kind)
-        # A dict keeps the order, which simulations need to replay.
+        # Ordered, so that simulations replay.
         self._running[task] = kind, about, expected
         task.add_done_callback(self._ended)
         return task

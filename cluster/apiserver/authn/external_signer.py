@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from actors.seams import Seams
 from cluster.apiserver.authn import external_signer_pb2 as pb
-from cluster.machinery import jwt, jwt_signatures, status
+from cluster.machinery import jwt, status
 from cluster.machinery.jwt import VerifyingKey
 
 log = logging.getLogger(__name__)
@@ -150,10 +150,7 @@ def _is_id(text: str) -> bool:
 
 def _key(found: pb.Key) -> VerifyingKey:
     try:
-        key = load_der_public_key(found.key)
-        if not isinstance(key, jwt_signatures.PublicKey):
-            raise ValueError("it is neither RSA nor on an elliptic curve")
-        jwt_signatures.suited(key)
+        key = jwt.verifying_key(load_der_public_key(found.key)).key
     except ValueError as error:
         raise SignerError(f"key {found.key_id!r} cannot be used: {error}") from error
     if not _is_id(found.key_id):

@@ -14,7 +14,7 @@ from cluster.apiserver.authn.user import Identified, InvalidToken
 from cluster.machinery import jwt
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
-from cluster.machinery.jwt_signatures import ALGORITHMS
+from cluster.machinery.jwt import ALGORITHMS
 
 log = logging.getLogger(__name__)
 

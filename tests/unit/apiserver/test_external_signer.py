@@ -13,10 +13,12 @@ import pytest
 from api_fixture import RunningApi
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from jwt import PyJWS
+from jwt.utils import base64url_decode
 from patience import eventually
 
 from cluster.apiserver.authn import external_signer_pb2 as pb
-from cluster.machinery import jwt, jwt_signatures
+from cluster.machinery import jwt
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 
@@ -45,11 +47,10 @@ class Program:
         self.server.start()
 
     def sign(self, request: Any, context: Any) -> Any:
-        header = {"alg": "ES384", "kid": self.key_id, "typ": "JWT"}
-        first = jwt.encoded_claims(header)
-        signed = f"{first}.{request.claims}".encode()
-        signature = jwt_signatures.sign(self.keys[self.key_id], signed)
-        return pb.SignJWTResponse(header=first, signature=jwt._encoded(signature))
+        claims = base64url_decode(request.claims)
+        token = PyJWS().encode(claims, self.keys[self.key_id], "ES384", {"kid": self.key_id})
+        header, _, signature = token.split(".")
+        return pb.SignJWTResponse(header=header, signature=signature)
 
     def fetch(self, request: Any, context: Any) -> Any:
         keys = [
