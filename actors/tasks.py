@@ -49,7 +49,7 @@ class Tasks:
         about: str = "",
         expected: Expected = (),
     ) -> asyncio.Task[T]:
-        """Run `work` once. `expected` exceptions are not reported: the awaiting caller gets them."""
+        """Run `work` once. `expected` exceptions are left to the caller that awaits the task."""
         task = asyncio.create_task(work, name=f"{kind} {about}" if about else kind)
         # Ordered, so that simulations replay.
         self._running[task] = kind, about, expected

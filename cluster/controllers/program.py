@@ -1,8 +1,6 @@
 """Runs your own controllers as a program, with a leader among its replicas.
 
-    from cluster.controllers.program import Controller, Result, Watch, custom_resource, main
-
-See `docs/controllers.md`. This module and what it exports are kept stable for users.
+Users import it as `raykube.controllers`, and older programs by this path: see docs/controllers.md.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ kubectl apply -f mirrors.yaml, then KUBECONFIG=... python mirror.py; see docs/co
 
 from __future__ import annotations
 
-from cluster.controllers.program import Controller, Watch, custom_resource, main, meta
+from raykube.controllers import Controller, Watch, custom_resource, main, meta
 
 MIRRORS = custom_resource("example.com", "v1", "mirrors", "Mirror", namespaced=False)
 

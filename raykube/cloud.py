@@ -1,0 +1,31 @@
+"""The interfaces of a cloud provider: see docs/api-reference.md."""
+
+from raykube import _shadowing
+
+_shadowing.check()
+
+from cluster.cloud.interface import (
+    CloudContext,
+    CloudError,
+    ImplementedElsewhere,
+    InstanceMetadata,
+    Instances,
+    LoadBalancers,
+    Provider,
+    RetryLater,
+    Route,
+    Routes,
+)
+
+__all__ = [
+    "CloudContext",
+    "CloudError",
+    "ImplementedElsewhere",
+    "InstanceMetadata",
+    "Instances",
+    "LoadBalancers",
+    "Provider",
+    "RetryLater",
+    "Route",
+    "Routes",
+]
