@@ -148,7 +148,7 @@ def test_added_actors_are_known_to_the_next_supervisor(tmp_path):
         added.keep(str(tmp_path), each)
     assert set(map(str, added.read(str(tmp_path)))) == {str(first), str(second)}
     assert (tmp_path / added.FILE_NAME).stat().st_mode & 0o77 == 0
-    with pytest.raises(ValueError, match="no actor"):
+    with pytest.raises(ValueError, match="invalid actor spec"):
         added.from_dict({"name": "c"})
 
 
