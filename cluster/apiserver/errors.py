@@ -52,6 +52,8 @@ def _store_error(error: store.StoreError) -> ApiError:
 def to_response(error: ApiError, request: Request) -> Response:
     """The Status as an answer, with Retry-After where it says so."""
     response = encodings.reply(request, error.code, error.status)
+    if response.content_type == "application/json":
+        response.body += b"\n"  # Clients put the body into messages, which their tests compare.
     details: dict[str, Any] = error.status.get("details") or {}
     seconds = details.get("retryAfterSeconds")
     if seconds:
