@@ -118,7 +118,7 @@ class DevServer:
     def _others(self, name: str) -> dict[str, Any]:
         common = {"name": name, "client": self._client()}
         if name == FLEET:
-            return {**common, "address": HOST}
+            return {**common, "address": HOST, "tls": self._files("fleet", names=(HOST,))}
         key = {"service_account_key": str(self._folder / "service-account.key")}
         more = key if name == "controller-manager" else {}
         return {**common, "election": ELECTION, **more}
