@@ -15,12 +15,12 @@ from collections.abc import Callable, Container, Coroutine, Iterator, Mapping, S
 from dataclasses import astuple
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, cast
-from urllib.parse import quote, urlencode
 
 from actors import ports
 from actors.injection import Evidence, Injection
 from actors.injection.inject import HEAL
 from actors.seams import system_seams
+from actors.tasks import wait_for
 from cluster.client import Client, ClientConfig, ClientError, Unreachable
 from cluster.controllers import discovery
 from cluster.machinery import config_files, meta, readiness
@@ -28,13 +28,14 @@ from cluster.machinery.codec import yaml_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
-from cluster.testing import service_address
+from cluster.testing import diagnostics, service_address
 from cluster.testing.commands import CommandFailed, Commands
 
 T = TypeVar("T")
 WAIT_S = 60.0
 REACH_S = 120.0
 LOOK_S = 0.05
+DESCRIBE_S = 30.0
 MANIFESTS = (".json", ".yaml", ".yml")
 """What `kubectl apply` takes of a folder."""
 FAULT_S = 600.0
@@ -77,6 +78,8 @@ class Cluster:
         self._stop = weakref.finalize(self, self._loop.call_soon_threadsafe, self._loop.stop)
         self._stop.atexit = False
         self._known: list[Resource] = []
+        self._namespaces: dict[str, bool] = {}
+        """The namespaces from `namespace()` that still exist, and whether each is in use."""
         self._fault_id = uuid.uuid4().hex
 
     @classmethod
@@ -246,16 +249,23 @@ class Cluster:
         previous: bool = False,
     ) -> str:
         """Return a container's log, or only its last `tail` lines. Raises ApiError."""
-        query = {"container": container, "tailLines": tail, "previous": "true" * previous}
-        given = urlencode({key: value for key, value in query.items() if value not in ("", None)})
-        place, name = quote(namespace or "default", safe=""), quote(pod, safe="")
+        place = namespace or "default"
+        return self._do(
+            lambda: diagnostics.read_log(
+                self._client, pod, place, container, tail=tail, previous=previous
+            )
+        )
 
-        async def read() -> bytes:
-            path = f"/api/v1/namespaces/{place}/pods/{name}/log?{given}"
-            with contextlib.closing(await self._client.stream("GET", path)) as stream:
-                return await stream.read()
+    def describe(self, namespace: str = "default") -> str:
+        """Return the pods, latest events and log tails of a namespace, or why they are unknown."""
 
-        return self._do(read).decode(errors="replace")
+        async def collect() -> str:
+            try:
+                return await wait_for(diagnostics.describe(self._client, namespace), DESCRIBE_S)
+            except (ApiError, ClientError, TimeoutError) as error:
+                return f"failed to describe namespace {namespace}: {str(error) or 'timeout'}"
+
+        return self._do(collect) if self._stop.alive else "the handle on the cluster is closed"
 
     def service_address(
         self, name: str, port: int | str | None = None, namespace: str = ""
@@ -296,11 +306,22 @@ class Cluster:
 
     @contextlib.contextmanager
     def namespace(self, prefix: str = "test") -> Iterator[str]:
-        """A fresh one, deleted afterwards."""
+        """Create a namespace, and delete it afterwards. An exception leaves it for inspection."""
         name = f"{prefix}-{uuid.uuid4().hex[:8]}"
         self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-        yield name
+        self._namespaces[name] = True
+        try:
+            yield name
+        finally:
+            self._namespaces[name] = False
+        del self._namespaces[name]
         self.delete("namespaces", name)
+
+    def namespaces_to_report(self) -> Sequence[str]:
+        """Return the namespaces in use and, once, those that an exception left; else `default`."""
+        names = [*self._namespaces]
+        self._namespaces = {name: True for name, in_use in self._namespaces.items() if in_use}
+        return names or ["default"]
 
     @contextlib.contextmanager
     def without(self, component: str) -> Iterator[None]:

@@ -9,7 +9,7 @@ HERE = Path(__file__).parent
 
 def test_every_greeting_is_answered_although_the_api_server_goes_away(kube, kube_namespace):
     kube.apply(HERE / "greetings.yaml")
-    operator = [sys.executable, "-m", "kopf", "run", "--all-namespaces", HERE / "operator.py"]
+    operator = [sys.executable, "-m", "kopf", "run", "--all-namespaces", HERE / "greeter.py"]
     process = subprocess.Popen(operator, env={"KUBECONFIG": kube.kubeconfig})
     try:
         for number in range(5):

@@ -1,14 +1,38 @@
 """Clusters for tests, as context managers and as pytest fixtures (`raykube.testing.fixtures`).
 
-`dev_cluster` is one process with simulated nodes, there within seconds. `full_cluster` is what
-`raykube up` starts, with pods that run. Both give a `Cluster`.
+`dev_cluster` is one process with simulated nodes. `full_cluster` is the cluster that `raykube up`
+starts, with real pods. Both yield a `Cluster`.
+
+The names are imported on first use, because pytest loads this package in every test run.
 """
 
-# The first import fails with a clear message if a module of the user hides `cluster`.
-from raykube import Cluster
+from __future__ import annotations
 
-# isort: split
-from cluster.testing.dev import dev_cluster
-from cluster.testing.full import full_cluster
+import importlib
+
+from raykube import _shadowing
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from cluster.testing.dev import dev_cluster
+    from cluster.testing.full import full_cluster
+    from raykube import Cluster
 
 __all__ = ["Cluster", "dev_cluster", "full_cluster"]
+_MODULES = {
+    "Cluster": "raykube",
+    "dev_cluster": "cluster.testing.dev",
+    "full_cluster": "cluster.testing.full",
+}
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module 'raykube.testing' has no attribute {name!r}")
+        _shadowing.check()
+        importlib.import_module("raykube._api")  # It sets the module that pickles of Cluster name.
+        return getattr(importlib.import_module(_MODULES[name]), name)
+
+    def __dir__() -> list[str]:
+        return __all__

@@ -46,7 +46,7 @@ def test_the_import_loads_nothing_else(tmp_path: Path) -> None:
     ("file", "code"),
     [
         ("cluster.py", "import raykube; raykube.up"),
-        ("actors.py", "import raykube.testing"),
+        ("actors.py", "from raykube.testing import dev_cluster"),
         ("actors/__init__.py", "import actors; from raykube import Cluster"),
     ],
 )
