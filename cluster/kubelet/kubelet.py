@@ -247,7 +247,7 @@ class Kubelet:
             seams=seams,
             runtime=self._runtime,
             sandboxes=sandboxes,
-            volumes=self._make_volumes(client, data_dir, capacity, volume_images),
+            volumes=self._make_volumes(client, data_dir, capacity, volume_images, config["mounts"]),
             devices=self._devices,
             references=References(client, self._references_changed),
             tokens=Tokens(client, seams),
@@ -286,6 +286,7 @@ class Kubelet:
         data_dir: str,
         allocatable: Mapping[str, str],
         images: ImageVolume,
+        mounts: Mapping[str, Any] | None,
     ) -> VolumeManager:
         store = LocalStore(data_dir)
         self._local_volumes = LocalVolumeReporter(client, self._name, store)
@@ -296,13 +297,13 @@ class Kubelet:
         self._drivers = CsiDrivers(
             client, self._seams, self._name, self._drivers_changed, facts.ask_again_s
         )
-        paths = NodePaths(data_dir)
+        paths = NodePaths(data_dir, mounts)
         handlers = {"CSIPlugin": self._drivers, **self._devices.handlers}
         self._registry = PluginRegistry(self._seams.clock, paths, handlers)
         local = LocalDriver(store, self._local_volumes.announce)
         csi = Csi(data_dir, client, self._drivers, facts, self._node_now)
-        plugins: list[Plugin] = [HostPath(paths), EmptyDir(allocatable), Local(), Nfs(), local, csi]
-        plugins.append(images)
+        plugins: list[Plugin] = [HostPath(paths), EmptyDir(allocatable), Local(paths), Nfs()]
+        plugins += [local, csi, images]
         return VolumeManager(data_dir, allocatable, plugins, client, self._node_now)
 
     def _drivers_changed(self) -> None:

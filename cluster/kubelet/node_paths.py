@@ -7,12 +7,16 @@ has its own /var/lib/kubelet and its own container logs, all of them in its data
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
+from typing import Any
 
 KUBELET_ROOT = "/var/lib/kubelet"
 
 
 class NodePaths:
-    def __init__(self, data_dir: str) -> None:
+    def __init__(self, data_dir: str, mounts: Mapping[str, Any] | None = None) -> None:
+        """`mounts`: see `KubeletSettings.mounts`."""
+        self._mounts = dict(sorted((mounts or {}).items(), key=lambda each: -len(each[0])))
         self._folders = {
             KUBELET_ROOT: data_dir,
             "/var/log/pods": os.path.join(data_dir, "logs", "pods"),
@@ -23,6 +27,13 @@ class NodePaths:
     def on_machine(self, path: str) -> str:
         """What a pod means by a path of its node."""
         return _moved(path, self._folders)
+
+    def of_volume(self, path: str) -> tuple[str, bool]:
+        """Return the host path of a volume, and whether the innermost mount is read-only."""
+        for target, mount in self._mounts.items():
+            if f"{os.path.normpath(path)}/".startswith(f"{target}/"):
+                return _moved(path, {target: mount["path"]}), bool(mount["read_only"])
+        return self.on_machine(path), False
 
     def in_pods(self, path: str) -> str:
         """The name by which a driver in a pod knows a path of the machine."""

@@ -74,6 +74,8 @@ class KubeletSettings:
     """When containers run on the machine's own files: `never`, `offline`, `always`."""
     private: Sequence[str] = ()
     """Folders that containers do not see."""
+    mounts: Section | None = None
+    """Host paths that hostPath and local volumes find at another path: `path`, `read_only`."""
     cdi_folders: Sequence[str] = ("/etc/cdi", "/var/run/cdi")
     """Where drivers describe devices; what the last says counts most."""
     image_gc: Section | None = None

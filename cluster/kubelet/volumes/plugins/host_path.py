@@ -29,8 +29,11 @@ class HostPath:
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
         uid, path = wanted.pod["metadata"]["uid"], str(wanted.source["hostPath"]["path"])
-        place, inside = self._paths.on_machine(path), self._paths.below(path)
-        return MountedVolume(self.name, uid, wanted.name, wanted.identity, place, inside=inside)
+        place, read_only = self._paths.of_volume(path)
+        inside = self._paths.below(path)
+        return MountedVolume(
+            self.name, uid, wanted.name, wanted.identity, place, read_only, inside=inside
+        )
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
         _check(placed.path, wanted.source["hostPath"].get("type") or "")
@@ -54,6 +57,9 @@ class Local:
 
     name = "kubernetes.io/local-volume"
 
+    def __init__(self, paths: NodePaths | None = None) -> None:
+        self._paths = paths
+
     def owns(self, wanted: VolumeSpec) -> bool:
         return True
 
@@ -64,9 +70,12 @@ class Local:
         uid, path = wanted.pod["metadata"]["uid"], str(wanted.source["local"]["path"])
         if ".." in path.split("/"):
             raise ConfigError(f"local volume {wanted.identity}: the path must not have '..'")
+        path, read_only = self._paths.of_volume(path) if self._paths else (path, False)
         device = {} if wanted.block or not _is_device(path) else {"device": path}
         place = wanted.folder if device else path
-        return MountedVolume(self.name, uid, wanted.name, wanted.identity, place, details=device)
+        return MountedVolume(
+            self.name, uid, wanted.name, wanted.identity, place, read_only, details=device
+        )
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
         if device := placed.details.get("device"):
