@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from cluster.cli.errors import USAGE, CommandError
-from cluster.cli.options import AUTO
+from cluster.cli.up_options import UpOptions
 from cluster.machinery import address_pools
 
 
@@ -41,29 +38,29 @@ def pool(option: str) -> str:
     return option
 
 
-def nodes(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Fields of the specification. Raises CommandError where machines could not be followed."""
-    if options["nodes"] != AUTO:
-        return {"nodes": options["nodes"], "each_machine": False}
-    if options["ray_address"] and options["cloud_provider"] not in ("auto", "ray"):
+def nodes(options: UpOptions) -> tuple[int, bool]:
+    """Return the number of nodes, and whether each Ray host gets one. Raises CommandError."""
+    if options.nodes != "auto":
+        return options.nodes, False
+    if options.ray_address and options.cloud_provider not in ("auto", "ray"):
         raise CommandError("--nodes auto needs the cloud provider ray", code=USAGE)
-    return {"nodes": 1, "each_machine": bool(options["ray_address"])}
+    return 1, bool(options.ray_address)
 
 
-def shares_resources(options: Mapping[str, Any]) -> bool:
+def shares_resources(options: UpOptions) -> bool:
     """Return whether to reserve in Ray. A private Ray head has no tasks to share with."""
-    given = options["share_resources"]
-    return bool(options["ray_address"] if given is None else given)
+    given = options.share_resources
+    return bool(options.ray_address if given is None else given)
 
 
-def max_nodes(options: Mapping[str, Any]) -> int:
-    """Raises CommandError where no nodes can come."""
-    if options["max_nodes"] and options["nodes"] == AUTO:
-        raise CommandError("--nodes auto has no --max-nodes: machines have it", code=USAGE)
-    option = int(options["max_nodes"])
-    if option and not options["ray_address"]:
+def max_nodes(options: UpOptions) -> int:
+    """Return --max-nodes. Raises CommandError if the cluster cannot grow to that size."""
+    if not (limit := options.max_nodes):
+        return 0
+    if options.nodes == "auto":
+        raise CommandError("--max-nodes cannot be combined with --nodes auto", code=USAGE)
+    if not options.ray_address:
         raise CommandError("--max-nodes is for clusters with --ray-address", code=USAGE)
-    if option and option < int(options["nodes"]):
-        text = f"--max-nodes {option} is less than --nodes {options['nodes']}"
-        raise CommandError(text, code=USAGE)
-    return option
+    if limit < options.nodes:
+        raise CommandError(f"--max-nodes {limit} is less than --nodes {options.nodes}", code=USAGE)
+    return limit

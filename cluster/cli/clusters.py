@@ -24,6 +24,7 @@ _LEFT_S = 5.0
 NETWORKS = range(16, 126, 2)  # 127.A and 127.(A+1); 127.0 and its neighbours belong to others
 ADDRESSES = "RAYKUBE_ADDRESSES"
 """In the environment: what is free outside, for a command inside namespaces (see `rootless`)."""
+FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
 
 
@@ -47,7 +48,7 @@ def replicated_names() -> list[str]:
     return sorted(found - set(names()))
 
 
-def create(name: str, **counts: Any) -> ClusterSpec:
+def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec:
     """Reserve a name and two /16s of 127.0.0.0/8, and make the folder. Raises CommandError.
 
     Where pods have networks of their own, the same two of 10.0.0.0/8 are reserved, too.
@@ -59,20 +60,24 @@ def create(name: str, **counts: Any) -> ClusterSpec:
         )
     with _locked():
         if folder(name).exists():
-            raise CommandError(
-                f"a cluster named {name} exists already",
-                hint=f"see `raykube status --name {name}`, or `raykube down --name {name}` first",
-                code=EXISTS,
-            )
+            raise exists_error(name)
         below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
         network, port = free_addresses(below_10=below_10)
-        cluster = ClusterSpec(name, str(folder(name)), network, api_port=port, **counts)
+        cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
         ranges.check_free(cluster)
         folder(name).mkdir(mode=0o700)
         for part in ("logs", "pki", "store", "nodes"):
             (folder(name) / part).mkdir(mode=0o700)
         save(cluster)
     return cluster
+
+
+def exists_error(name: str) -> CommandError:
+    hint = (
+        f"`raykube nodes add --name {name}` adds a node. To change other options and keep the "
+        f"data: `raykube stop --name {name}`, then this command again"
+    )
+    return CommandError(f"a cluster named {name} exists already", hint=hint, code=EXISTS)
 
 
 def save(cluster: ClusterSpec) -> ClusterSpec:
@@ -149,7 +154,7 @@ def _free_network(*, below_10: bool) -> int:
             if not _in_use(network):
                 return network
             _reservations.pop().close()
-    hint = "end one with `raykube down`" + ", or use `--pod-network host`" * below_10
+    hint = FREE_A_NETWORK + ", or use `--pod-network host`" * below_10
     raise CommandError("no free network for one more cluster on this machine", hint=hint)
 
 

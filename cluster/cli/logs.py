@@ -21,17 +21,37 @@ SILENCE_S = 60.0
 
 def run(name: str, component: str, follow: bool, tail: int) -> None:
     """Raises CommandError."""
-    cluster = clusters.load_copy(name)
-    path = str(clusters.folder(name) / "logs" / f"{Path(component).name}.log")
-    pin = discovery.read(cluster.folder).get(component, {}).get("host", "")
+    for text in read(clusters.load_copy(name), component, follow, tail):
+        click.echo(text, nl=False)
+
+
+def read(cluster: ClusterSpec, component: str, follow: bool, tail: int | None) -> Iterator[str]:
+    """Yield a component's log from its host; all of it if `tail` is None. Raises CommandError."""
+    path = _path(cluster, component)
     try:
-        if not cluster.home or not pin or (ports.is_this_host(pin) and Path(path).exists()):
-            _show(lines(path, follow, tail))
+        if is_remote(cluster, component):
+            yield from _remote(
+                cluster, Machine.pinned(_pin(cluster, component)), path, follow, tail
+            )
         else:
-            _show_from(cluster, Machine.pinned(pin), path, follow, tail)
+            yield from lines(path, follow, tail)
     except FileNotFoundError:
         hint = f"there are: {', '.join(_known(cluster))}"
         raise CommandError(f"no log of {component!r}", hint=hint) from None
+
+
+def is_remote(cluster: ClusterSpec, component: str) -> bool:
+    if not cluster.home or not (pin := _pin(cluster, component)):
+        return False
+    return not (ports.is_this_host(pin) and Path(_path(cluster, component)).exists())
+
+
+def _path(cluster: ClusterSpec, component: str) -> str:
+    return str(clusters.folder(cluster.name) / "logs" / f"{Path(component).name}.log")
+
+
+def _pin(cluster: ClusterSpec, component: str) -> str:
+    return str(discovery.read(cluster.folder).get(component, {}).get("host", ""))
 
 
 def _known(cluster: ClusterSpec) -> list[str]:
@@ -39,13 +59,9 @@ def _known(cluster: ClusterSpec) -> list[str]:
     return sorted(here | set(discovery.read(cluster.folder)))
 
 
-def _show(texts: Iterator[str]) -> None:
-    for text in texts:
-        click.echo(text, nl=False)
-
-
-def _show_from(cluster: ClusterSpec, known: Machine, path: str, follow: bool, tail: int) -> None:
-    """Of another machine."""
+def _remote(
+    cluster: ClusterSpec, known: Machine, path: str, follow: bool, tail: int | None
+) -> Iterator[str]:
     from actors.hosts import ray as ray_host
 
     try:
@@ -55,7 +71,7 @@ def _show_from(cluster: ClusterSpec, known: Machine, path: str, follow: bool, ta
             if machine is None:
                 raise CommandError(f"{known.address} is not in the Ray cluster: its log is there")
             texts = ray_host.follow(machine, f"{__name__}:lines", path, follow, tail, True)
-            _show(limits.each_within(SILENCE_S, f"reading {path}", texts))
+            yield from limits.each_within(SILENCE_S, f"reading {path}", texts)
         finally:
             if not limits.abandoned.is_set():
                 ray_host.disconnect()
@@ -63,7 +79,7 @@ def _show_from(cluster: ClusterSpec, known: Machine, path: str, follow: bool, ta
         raise CommandError(str(error), hint="its log is on that machine") from error
 
 
-def lines(path: str, follow: bool, tail: int, heartbeat: bool = False) -> Iterator[str]:
+def lines(path: str, follow: bool, tail: int | None, heartbeat: bool = False) -> Iterator[str]:
     """Yield the last `tail` lines, then new ones. `heartbeat`: yield "" when there are none."""
     with open(path, encoding="utf-8", errors="replace") as log:
         yield "".join(collections.deque(log, maxlen=tail))

@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from actors.version import VERSION
-from cluster.cli import limits
+from cluster.cli import kind_verbs, limits
 from cluster.cli.certificates import certificates
 from cluster.cli.chaos import chaos
 from cluster.cli.dashboard import dashboard, dashboard_feed
@@ -23,6 +23,7 @@ from cluster.cli.image import image
 from cluster.cli.nodes import nodes
 from cluster.cli.options import (
     ALL,
+    CONFIG,
     FORCE,
     JUNIT,
     NAME,
@@ -31,6 +32,7 @@ from cluster.cli.options import (
     REPORT,
     TEXT_OUTPUT,
     WAIT,
+    NodeOption,
     NumberOrAuto,
     PerSecond,
     Seconds,
@@ -40,6 +42,7 @@ from cluster.cli.options import (
 )
 from cluster.cli.store import store
 from cluster.cli.testing import testing
+from cluster.cli.up_options import UpOptions
 
 PROXY_MODES = sorted(
     each.stem for each in (Path(__file__).parents[1] / "proxy/modes").glob("[a-z]*.py")
@@ -52,7 +55,11 @@ def _run(verb: str, **options: Any) -> None:
     importlib.import_module(f"cluster.cli.{verb}").run(**options)
 
 
-@click.group(epilog=EXIT_CODES, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(
+    cls=kind_verbs.PointingGroup,
+    epilog=EXIT_CODES,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
 @click.version_option(VERSION)
 def cli() -> None:
     """Kubernetes as an actor system: a complete cluster on this machine, or on your Ray cluster.
@@ -60,17 +67,32 @@ def cli() -> None:
     \b
     raykube up                 start a cluster and point kubectl at it
     kubectl get nodes
-    raykube down               leave nothing behind
+    raykube stop               stop it and keep its data
+    raykube down               delete it with all its data
     """
 
 
 @cli.command(epilog=EXIT_CODES)
 @NAME
+@CONFIG
 @click.option("--members", type=click.Choice(["1", "3", "5"]), default="3", show_default=True,
               help="Members of the store (the etcd role).")  # fmt: skip
 @click.option("--nodes", type=NumberOrAuto(0, 200), default=3, show_default=True,
               metavar="NUMBER|auto", help="auto: one on each machine of the Ray cluster, also on "
               "machines that join later.")  # fmt: skip
+@click.option("--node-label", "node_labels", type=NodeOption("Label"), multiple=True,
+              metavar="KEY=VALUE[@NODE]", help="Label all nodes, or one node.")  # fmt: skip
+@click.option("--node-taint", "node_taints", type=NodeOption("Taint"), multiple=True,
+              metavar="KEY[=VALUE]:EFFECT[@NODE]", help="Taint all nodes, or one.")  # fmt: skip
+@click.option("--mount", "mounts", type=NodeOption("Mount"), multiple=True,
+              metavar="HOST_PATH:NODE_PATH[:ro][@NODE]",
+              help="Let hostPath and local volumes find HOST_PATH at NODE_PATH.")  # fmt: skip
+@click.option("-p", "--publish", "published_ports", type=NodeOption("PortMapping"), multiple=True,
+              metavar="[ADDRESS:]HOST_PORT:NODE_PORT[/udp][@NODE]",
+              help="Forward a port of localhost to an Ingress (8080:80), a pod's hostPort or a "
+              "NodePort.")  # fmt: skip
+@click.option("--local-registry", type=click.IntRange(0, 65535), default=0, metavar="PORT",
+              help="Run an image registry at localhost:PORT, from which nodes pull.")  # fmt: skip
 @click.option("--machine-grace-period", type=Seconds(), default="10m", show_default=True,
               help="How long a machine of the Ray cluster may be away before others run what it "
               "had; 0s: for ever.")  # fmt: skip
@@ -87,6 +109,13 @@ def cli() -> None:
 @click.option("--api-servers", type=NumberOrAuto(1, 9), default=1, show_default=True,
               metavar="NUMBER|auto", help="auto: one for every four processor cores of this "
               "machine, at most four.")  # fmt: skip
+@click.option("--api-port", type=click.IntRange(1, 65535), metavar="PORT",
+              help="The port of the API servers. Default: 6443, if it is free.")  # fmt: skip
+@click.option("--feature-gates", multiple=True, metavar="NAME=BOOL,...",
+              help="Kubernetes' feature gates. A value that raykube does not implement is "
+              "rejected, or ignored with a warning if clients cannot observe it.")  # fmt: skip
+@click.option("--runtime-config", multiple=True, metavar="VERSION=BOOL,...",
+              help="Serve beta API versions: resource.k8s.io/v1beta2=true.")  # fmt: skip
 @click.option("--controllers", default="*", show_default=True, metavar="NAMES",
               help="Of the controller manager: *,-job is all but job; job,cronjob are these "
               "two.")  # fmt: skip
@@ -104,10 +133,9 @@ def cli() -> None:
               show_default=True, help="What runs the containers of nodes: raykube itself, or a "
               "container manager (containerd, CRI-O), or Docker.")  # fmt: skip
 @click.option("--pod-network", type=click.Choice(["auto", "own", "host"]), default="auto",
-              show_default=True, help="own: each pod has a network namespace and an address that "
-              "its programs need not know (root only; with a container manager by its CNI "
-              "plugins); host: loopback addresses of the machine, to which programs must bind; "
-              "auto: own where the nodes can.")  # fmt: skip
+              show_default=True, help="own: each pod has its own network namespace (needs root or "
+              "user namespaces; a container manager uses its CNI plugins); host: pods get loopback "
+              "addresses, to which programs must bind; auto: own where possible.")  # fmt: skip
 @click.option("--cluster-cidr", default="", metavar="RANGES",
               help="The range of the pods' addresses, for a dual-stack cluster one of IPv4 and one "
               "of IPv6: 10.244.0.0/16,fd00:10:244::/112. Goes with "
@@ -177,16 +205,16 @@ def cli() -> None:
 @click.option("--retain", is_flag=True, help="Keep what was started if the start fails.")
 @QUIET
 @click.pass_context
-def up(context: click.Context, /, **options: Any) -> None:
+def up(context: click.Context, /, **_values: object) -> None:
     """Start a cluster and wait until it is ready.
 
     If a cluster of that name is stopped, start it again with all its data. Options that you give
-    change it, except for its members, runtime and pod network.
+    change it, except for its members, runtime, pod network, address ranges and API port. --nodes
+    can only grow: `raykube nodes remove` removes nodes.
     """
-    options["members"] = int(options["members"])
-    default = click.core.ParameterSource.DEFAULT
-    given = [name for name in options if context.get_parameter_source(name) is not default]
-    _run("up", given=given, **options)
+    from cluster.cli import up
+
+    up.run(UpOptions.of(context))
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -313,6 +341,32 @@ def version() -> None:
     click.echo(f"raykube {VERSION} (Ray {ray_version.installed()}, Python {python})")
 
 
+@cli.command(epilog=EXIT_CODES)
+@TEXT_OUTPUT
+def doctor(**options: Any) -> None:
+    """Check this host and its clusters, and print a remedy for each finding.
+
+    The exit code is 1 if a finding is an error. Warnings name features that are unavailable.
+    """
+    _run("doctor", **options)
+
+
+@cli.command()
+@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+def completion(shell: str) -> None:
+    """Print the completion script for a shell.
+
+    \b
+    source <(raykube completion bash)     in ~/.bashrc; likewise for zsh
+    raykube completion fish | source      in ~/.config/fish/config.fish
+    """
+    from click.shell_completion import get_completion_class
+
+    script = get_completion_class(shell)
+    assert script is not None
+    click.echo(script(cli, {}, "raykube", "_RAYKUBE_COMPLETE").source())
+
+
 @cli.command("take-over", hidden=True)
 @NAME
 def take_over(name: str) -> None:
@@ -330,6 +384,13 @@ cli.add_command(testing)
 cli.add_command(nodes)
 cli.add_command(image)
 cli.add_command(hosts)
+cli.add_command(kind_verbs.export)
+cli.add_command(kind_verbs.create)
+cli.add_command(kind_verbs.delete)
+cli.add_command(kind_verbs.get)
+cli.add_command(kind_verbs.load)
+kind_verbs.create.add_command(up, "cluster")
+kind_verbs.get.add_command(kubeconfig)
 
 
 @cli.command(epilog=EXIT_CODES)

@@ -1,4 +1,4 @@
-"""`raykube nodes`: its options. `simulate` does the work, and is imported late."""
+"""`raykube nodes`: its options. `real_nodes` and `simulate` do the work, and are imported late."""
 
 from __future__ import annotations
 
@@ -8,7 +8,11 @@ from typing import Any
 import click
 
 from cluster.cli.errors import EXIT_CODES
-from cluster.cli.options import Seconds, of_cluster
+from cluster.cli.options import NodeOption, Seconds, of_cluster
+
+_WAIT = click.option(
+    "--wait", type=Seconds(), default="5m", show_default=True, help="The time limit of the change."
+)
 
 
 def _run(verb: str, **options: Any) -> None:
@@ -17,7 +21,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def nodes() -> None:
-    """Make simulated nodes, thousands if need be, and remove them again."""
+    """Add real or simulated nodes to a running cluster, and remove them."""
 
 
 @nodes.command("simulate", epilog=EXIT_CODES)
@@ -57,12 +61,36 @@ def simulate(**options: Any) -> None:
     _run("simulate", **options)
 
 
+@nodes.command("add", epilog=EXIT_CODES)
+@of_cluster
+@click.argument("count", type=click.IntRange(1), default=1)
+@click.option("--label", "labels", type=NodeOption("Label"), multiple=True, metavar="KEY=VALUE")
+@click.option("--taint", "taints", type=NodeOption("Taint"), multiple=True,
+              metavar="KEY[=VALUE]:EFFECT")  # fmt: skip
+@_WAIT
+def add(**options: Any) -> None:
+    """Add COUNT nodes (default: 1) to a running cluster, and print their names."""
+    from cluster.cli import real_nodes
+
+    real_nodes.add(**options)
+
+
 @nodes.command("remove", epilog=EXIT_CODES)
 @of_cluster
 @click.argument("nodes", nargs=-1)
 @click.option("--all", "everything", is_flag=True, help="Every simulated node.")
-def remove(**options: Any) -> None:
-    """Delete simulated nodes; controllers end their pods."""
-    if not options["nodes"] and not options["everything"]:
+@click.option("--force", is_flag=True,
+              help="Stop the pods without evicting them, whatever their budgets.")  # fmt: skip
+@_WAIT
+def remove(name: str, nodes: tuple[str, ...], everything: bool, force: bool, wait: float) -> None:
+    """Remove nodes from a running cluster. Real nodes are drained first; their volumes are kept."""
+    if not nodes and not everything:
         raise click.UsageError("say which NODES, or --all")
-    _run("remove", **options)
+    from cluster.cli import clusters, real_nodes
+
+    real = [node for node in clusters.load(name).node_names if node in nodes]
+    # Simulated nodes go first, because that step rejects unknown names before it changes anything.
+    if (others := [node for node in nodes if node not in real]) or everything:
+        _run("remove", name=name, nodes=others, everything=everything)
+    if real:
+        real_nodes.remove(name, real, force, wait)

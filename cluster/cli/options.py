@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 
-def _enter(_context: click.Context, _option: click.Parameter, name: str) -> str:
+def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     """A command of an ordinary user may have to go on elsewhere: see `rootless`."""
-    if os.geteuid() != 0:
+    if os.geteuid() != 0 and not context.resilient_parsing:
         from cluster.cli.rootless import entering
 
         entering.enter(name)
@@ -98,6 +98,42 @@ class NumberOrAuto(click.IntRange):
 
     def convert(self, value: Any, param: Any, ctx: Any) -> Any:
         return value if value == AUTO else super().convert(value, param, ctx)
+
+
+class NodeOption(click.ParamType):  # type: ignore[type-arg,unused-ignore]
+    """A class of `cluster.compose.node_options`, which is too slow to import for `--help`."""
+
+    def __init__(self, class_name: str) -> None:
+        self.name = class_name
+
+    def convert(self, value: Any, param: Any, ctx: Any) -> Any:
+        if not isinstance(value, str):
+            return value
+        from cluster.compose import node_options
+
+        try:
+            return getattr(node_options, self.name).parse(value)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+def _load_config(context: click.Context, _option: click.Parameter, path: str | None) -> None:
+    if path and not context.resilient_parsing:
+        from cluster.cli import cluster_file
+
+        context.default_map = cluster_file.load(path, context)
+
+
+CONFIG = click.option(
+    "--config",
+    metavar="FILE",
+    type=click.Path(exists=True, dir_okay=False, allow_dash=True),
+    is_eager=True,
+    expose_value=False,
+    callback=_load_config,
+    help="YAML with any of these options, or a Cluster file of kind; - reads standard input. "
+    "Flags take precedence.",
+)
 
 
 class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]

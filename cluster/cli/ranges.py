@@ -76,6 +76,15 @@ def _overlap(texts: Sequence[str]) -> str:
     return ""
 
 
+def check_room(cluster: ClusterSpec) -> None:
+    """Raise CommandError if the pod ranges are too small for the cluster's nodes."""
+    try:
+        for text in ip_families.each(cluster.pods_cidr):
+            _check_pods(ip_network(text), max(cluster.node_indices, default=-1) + 1)
+    except ValueError as error:
+        raise CommandError(str(error), hint="add fewer nodes", code=USAGE) from None
+
+
 def check_free(cluster: ClusterSpec) -> None:
     """Raises CommandError if the machine reaches others at the cluster's own ranges."""
     there = [str(route.to) for route in machine_routes.table() if route.to.prefixlen]

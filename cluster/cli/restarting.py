@@ -11,8 +11,12 @@ from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.starting import Deadline
 from cluster.compose import ClusterSpec, per_host
+from cluster.compose.planning import PUBLISHED_PORTS, REGISTRY
 
-ORDER = ("store", "api-server", "controller-manager", "scheduler", "fleet", "node", *per_host.KINDS)
+ORDER = (
+    "store", "api-server", "controller-manager", "scheduler", "fleet", "node", PUBLISHED_PORTS,
+    REGISTRY, *per_host.KINDS,
+)  # fmt: skip
 """Restart order: a component before those that depend on it."""
 RESTART_S = 60.0
 """How long an actor may take to stop; the supervisor kills it after 25 s."""

@@ -39,7 +39,7 @@ def free_network(own: int, taken: set[int]) -> int:
     for network in (own, *clusters.NETWORKS):
         if network not in taken:
             return network
-    hint = "end one with `raykube down`"
+    hint = clusters.FREE_A_NETWORK
     raise CommandError("no free network for one more cluster on these machines", hint=hint)
 
 

@@ -170,7 +170,11 @@ def remove(name: str, nodes: Sequence[str], everything: bool) -> None:
     async def work(client: Client) -> list[str]:
         known = [node["metadata"]["name"] for node in await registration.simulated(client)]
         if unknown := sorted(set(nodes) - set(known)):
-            raise CommandError(f"no simulated node named {unknown[0]}", code=USAGE)
+            raise CommandError(
+                f"no node named {unknown[0]} can be removed",
+                hint="see `kubectl get nodes`",
+                code=USAGE,
+            )
         chosen = known if everything else list(nodes)
         await registration.remove(client, chosen)
         return chosen

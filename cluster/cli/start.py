@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,7 @@ from cluster.cli import (
     clusters,
     connections,
     elsewhere,
+    host_ports,
     kubeconfig,
     moving,
     proxy_modes,
@@ -25,11 +26,12 @@ from cluster.cli.errors import USAGE, CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.rootless import entering, namespaces
 from cluster.cli.starting import Deadline
+from cluster.cli.up_options import UpOptions
 from cluster.compose import ClusterSpec
 
 FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
-    "service_cluster_ip_range",
+    "service_cluster_ip_range", "api_port",
 )  # fmt: skip
 """Fields that cannot change after the cluster was made."""
 _FIELDS = {
@@ -55,26 +57,28 @@ def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
         starting.wait_ready(cluster, Deadline(wait), progress)
 
 
-def again(
-    name: str, given: Collection[str], settings: Mapping[str, Any], options: Mapping[str, Any]
-) -> None:
-    """For `raykube up`: as it was, but for what the `given` options say. Raises CommandError."""
-    if options["restore"]:
+def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
+    """Start a stopped cluster for `raykube up`, changed by the given options."""
+    if options.restore:
         raise CommandError(
-            f"cluster {name} exists, with a store of its own",
+            f"cluster {options.name} exists, with a store of its own",
             hint="start from the backup under another --name",
             code=USAGE,
         )
-    fields = {_FIELDS.get(option, option) for option in given} & set(settings)
+    cluster = requested(options, settings)
+    proxy_modes.checked(cluster)
+    if options.kubeconfig:
+        connections.recorded(cluster).write_text(str(Path(options.kubeconfig).absolute()))
+    _start(cluster, options.ray_address, Deadline(options.wait), Progress(quiet=options.quiet))
+
+
+def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
+    """Return the stopped cluster with the settings of the given options. Raises CommandError."""
+    fields = {_FIELDS.get(option, option) for option in options.given} & set(settings)
     if "nodes" in fields:
         fields = fields - {"nodes"} if settings["each_machine"] else fields
         fields.add("each_machine")
-    cluster = changed(clusters.load(name), {field: settings[field] for field in fields})
-    proxy_modes.checked(cluster)
-    progress = Progress(quiet=options["quiet"])
-    if options["kubeconfig"]:
-        connections.recorded(cluster).write_text(str(Path(options["kubeconfig"]).absolute()))
-    _start(cluster, options["ray_address"], Deadline(options["wait"]), progress)
+    return changed(clusters.load(options.name), {field: settings[field] for field in fields})
 
 
 def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
@@ -94,6 +98,8 @@ def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
     hint = (
         f"`raykube start --name {cluster.name}` starts it as it is; another --name makes a new one"
     )
+    if field == "nodes":
+        hint = f"`raykube start --name {cluster.name}`, then `raykube nodes remove NODE`"
     return CommandError(text, hint=hint, code=USAGE)
 
 
@@ -103,6 +109,7 @@ def _start(cluster: ClusterSpec, ray_address: str, deadline: Deadline, progress:
     if (head := ray_head.load(cluster.folder)) is not None:
         ray_head.end(head)  # what is left of it
     clusters.check_addresses(cluster)
+    host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
     if cluster.pod_networks and entering.is_for_this_user():
         sys.exit(entering.begin(cluster.name, (cluster.network, cluster.api_port), _namespaces()))
     moving.follow(cluster)

@@ -231,5 +231,7 @@ def greet(cluster: compose.ClusterSpec, target: Path | None, progress: Progress)
     option = f" --kubeconfig {target}" if target else ""
     context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
     progress.say(f"  kubectl{option}{context} get nodes")
+    if cluster.local_registry:
+        progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
     if cluster.etcd:
         progress.say(f"  . {cluster.path('etcd.env')} && etcdctl member list")

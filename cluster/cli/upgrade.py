@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib.util
 import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from actors import discovery
 from actors.errors import ActorError
 from actors.hosts import ray_head
+from actors.placement import Machine
 from cluster import compose
 from cluster.cli import (
     clusters,
@@ -31,9 +35,9 @@ def run(name: str, wait: float, quiet: bool) -> None:
     if state.of(cluster) is not state.State.RUNNING:
         hint = "`raykube start` starts it with the code that is installed now"
         raise CommandError(f"cluster {name} does not run", hint=hint, code=STOPPED)
-    _check_installation(cluster)
-    with progress.step("Replacing the supervisor"):
-        _replace_supervisor(cluster, deadline)
+    check_installation(cluster)
+    with progress.step("Replacing the supervisor"), connected(cluster) as hosts:
+        replace_supervisor(cluster, hosts, deadline)
     starting.wait_ready(cluster, deadline, progress)
     for actor in restarting.in_order(discovery.read(cluster.folder)):
         with progress.step(f"Restarting {actor}"):
@@ -42,7 +46,7 @@ def run(name: str, wait: float, quiet: bool) -> None:
     progress.say(f"Cluster {name} runs the code that is installed now.")
 
 
-def _check_installation(cluster: compose.ClusterSpec) -> None:
+def check_installation(cluster: compose.ClusterSpec) -> None:
     """Raises CommandError if the cluster's processes would not find the code of this command."""
     head, spec = ray_head.load(cluster.folder), importlib.util.find_spec("ray")
     there = ray_head.installation(head) if head is not None else ""
@@ -55,10 +59,21 @@ def _check_installation(cluster: compose.ClusterSpec) -> None:
         )
 
 
-def _replace_supervisor(cluster: compose.ClusterSpec, deadline: Deadline) -> None:
+@dataclass(frozen=True)
+class Hosts:
+    """The cluster's hosts, and the address of their Ray cluster."""
+
+    ray_address: str
+    used: Sequence[Machine]
+    own: Machine
+
+
+@contextlib.contextmanager
+def connected(cluster: compose.ClusterSpec) -> Iterator[Hosts]:
+    """Connect to the running cluster's Ray. Errors in the block become CommandError."""
     address = Path(cluster.path("ray-address")).read_text(encoding="utf-8")
     private = not starting.ray_address_of(cluster)
-    if private:  # before Ray is imported, which reads it once
+    if private:  # Ray reads its environment once, when it is imported.
         os.environ.update(ray_head.client_environment(cluster.folder))
     from actors.hosts import ray as ray_host
 
@@ -66,15 +81,24 @@ def _replace_supervisor(cluster: compose.ClusterSpec, deadline: Deadline) -> Non
         ray_host.connect(address, cluster.name, address.rpartition(":")[0] if private else None)
         try:
             live = ray_host.machines()
-            own = ray_host.own_machine(live)
             used = machines.return_to(machines.recall(cluster.folder), live)
-            cluster = clusters.save(starting.located(cluster, own, address))
-            plan = compose.plan(cluster, used, key_files.read(cluster, used))
-            starting.save(cluster, plan, address)
-            machines.remember(cluster.folder, plan, used, own)
-            ray_host.relieve(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
+            yield Hosts(address, used, ray_host.own_machine(live))
         finally:
             ray_host.disconnect()
     except ActorError as error:
         hint = "if Ray itself was upgraded: `raykube stop`, then `raykube start`"
         raise CommandError(str(error), hint=hint) from error
+
+
+def replace_supervisor(
+    cluster: compose.ClusterSpec, hosts: Hosts, deadline: Deadline
+) -> compose.Plan:
+    """Save the cluster, and start a supervisor with its plan. Running actors are adopted."""
+    from actors.hosts import ray as ray_host
+
+    cluster = clusters.save(starting.located(cluster, hosts.own, hosts.ray_address))
+    plan = compose.plan(cluster, hosts.used, key_files.read(cluster, hosts.used))
+    starting.save(cluster, plan, hosts.ray_address)
+    machines.remember(cluster.folder, plan, hosts.used, hosts.own)
+    ray_host.relieve(supervisors.prepare(cluster, plan), hosts.own.pin, deadline.left_s())
+    return plan

@@ -7,7 +7,7 @@ is in `actor_spec_builder`.
 
 from cluster.compose.actor_spec_builder import ENCRYPTION, HOME
 from cluster.compose.adding import Growth, fleet
-from cluster.compose.cluster_spec import MAX_GROUPS, ClusterSpec, ray_address
+from cluster.compose.cluster_spec import MAX_GROUPS, MAX_NODES, ClusterSpec, ray_address
 from cluster.compose.keys import Keys, new_front_proxy, new_keys
 from cluster.compose.layout import (
     API_PORT,
@@ -41,6 +41,7 @@ __all__ = [
     "ENCRYPTION",
     "HOME",
     "MAX_GROUPS",
+    "MAX_NODES",
     "MODULES",
     "PEER_PORT",
     "ClusterSpec",

@@ -8,11 +8,13 @@ from dataclasses import asdict, dataclass, field
 from ipaddress import ip_network
 from typing import Any
 
+from cluster.compose.node_options import Mount, PortMapping
 from cluster.machinery import address_pools, ip_families
 from cluster.machinery.ip_families import IPV6
 
 MAX_GROUPS = 4
 """How many groups of controller managers there may be, beside the first."""
+MAX_NODES = 200
 DOMAIN = "cluster.local"
 
 
@@ -40,6 +42,9 @@ class ClusterSpec:
     api_servers: int = 1
     api_port: int = 6443
     """Another port if some program listens at 6443 on all addresses."""
+    feature_gates: dict[str, bool] = field(default_factory=dict)
+    runtime_config: list[str] = field(default_factory=list)
+    """The optional resources that the API servers serve."""
     ports: dict[str, int] = field(default_factory=dict)
     """Where instances listen that share the addresses of machines with other programs: by
     `NAME@ADDRESS:USUAL_PORT`. Clusters from before there was a choice have the usual ones."""
@@ -54,6 +59,14 @@ class ClusterSpec:
     controller_groups: list[str] = field(default_factory=list)
     """Names of controllers, comma-separated, that managers of their own run; at most MAX_GROUPS."""
     nodes: int = 3
+    removed_nodes: list[int] = field(default_factory=list)
+    """Numbers that the nodes' names skip, because those nodes were removed."""
+    mounts: list[dict[str, Any]] = field(default_factory=list)
+    """The fields of each `node_options.Mount`."""
+    published_ports: list[dict[str, Any]] = field(default_factory=list)
+    """The fields of each `node_options.PortMapping`."""
+    local_registry: int = 0
+    """The port of the image registry on localhost; 0 for no registry."""
     max_nodes: int = 0
     """How many there may be when pods need them; 0: `nodes`. Such a cluster reckons with more
     machines than it has."""
@@ -123,6 +136,23 @@ class ClusterSpec:
     @classmethod
     def from_dict(cls, saved: Mapping[str, Any]) -> ClusterSpec:
         return cls(**saved)
+
+    @property
+    def node_indices(self) -> list[int]:
+        """Return the number of each node, which determines its name and addresses."""
+        candidates = range(self.nodes + len(self.removed_nodes))
+        return [index for index in candidates if index not in self.removed_nodes][: self.nodes]
+
+    @property
+    def node_names(self) -> list[str]:
+        return [f"node-{index}" for index in self.node_indices]
+
+    @property
+    def port_mappings(self) -> list[PortMapping]:
+        return [PortMapping(**each) for each in self.published_ports]
+
+    def mounts_of(self, node: str) -> list[Mount]:
+        return [Mount(**each) for each in self.mounts if each["node"] in ("", node)]
 
     @property
     def grows(self) -> bool:

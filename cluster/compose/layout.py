@@ -107,13 +107,14 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
             for index, machine in enumerate(_machines(cluster, kind, count, machines))
         )
 
+    hosts = spread(cluster.nodes + len(cluster.removed_nodes), machines)
     nodes = tuple(
         Instance(
             f"node-{index}",
-            machine,
-            gateway(cluster.pod_range(index)) if alone else machine.address,
+            hosts[index],
+            gateway(cluster.pod_range(index)) if alone else hosts[index].address,
         )
-        for index, machine in enumerate(spread(cluster.nodes, machines))
+        for index in cluster.node_indices
     )
     placed = Layout(
         place("store", cluster.members, 0, 10),

@@ -9,7 +9,7 @@ from typing import Any
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose import cloud
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
-from cluster.compose.cluster_spec import DOMAIN
+from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
 from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, own_port
 from cluster.kubelet import ray_resources
 from cluster.kubelet.network.pod_networks import gateways
@@ -69,12 +69,16 @@ def node_actor(
         "unsafe_sysctls": builder.cluster.unsafe_sysctls,
         "runtime_endpoint": builder.cluster.runtime_endpoint,
         "image_store": builder.cluster.image_store,
-        "registries": builder.cluster.registries,
+        "registries": _registries(builder.cluster),
         "host_files": builder.cluster.host_files,
         "proxies": builder.cluster.proxies,
         "cloud_provider": "external" if builder.cluster.has_external_cloud else "",
         "private": [os.path.dirname(builder.cluster.folder)],
     }
+    if mounts := builder.cluster.mounts_of(node.name):
+        kubelet["mounts"] = {
+            each.node_path: {"path": each.host_path, "read_only": each.read_only} for each in mounts
+        }
     tables = builder.cluster.tables(index)
     kubelet |= builder.cluster.kubelet_network(
         _overlay_number(builder),
@@ -116,6 +120,13 @@ def node_actor(
         components.append(ingress)
         files += ingress_files
     return builder.spec(node, "node", components, files)
+
+
+def _registries(cluster: ClusterSpec) -> dict[str, Any]:
+    """Name the local registry, so that its images are pulled even with `--host-files always`."""
+    hosts = ("localhost", "127.0.0.1") if cluster.local_registry else ()
+    local = {f"{host}:{cluster.local_registry}": {"plain_http": True} for host in hosts}
+    return local | cluster.registries
 
 
 def _policies(

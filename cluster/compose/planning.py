@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from typing import Any
 
-from actors.component import ActorSpec
+from actors.component import ActorSpec, ComponentSpec
 from actors.placement import Machine
 from actors.repairs import Repair
 from cluster.compose.actor_spec_builder import ActorSpecBuilder
@@ -18,6 +19,8 @@ from cluster.compose.repairs import repairs
 from cluster.compose.servers import api_server_actor
 from cluster.compose.store import member_actor
 from cluster.pki import KeyPair
+
+PUBLISHED_PORTS, REGISTRY = "published-ports", "registry"
 
 
 @dataclass(frozen=True)
@@ -61,11 +64,32 @@ def plan(cluster: ClusterSpec, machines: Sequence[Machine], keys: Keys | None = 
 
 def _actors(builder: ActorSpecBuilder) -> tuple[ActorSpec, ...]:
     placed = builder.layout
+    nodes = zip(builder.cluster.node_indices, placed.nodes, strict=True)
     return (
         *(member_actor(builder, member) for member in placed.members),
         *(api_server_actor(builder, server) for server in placed.api_servers),
         *(manager_actor(builder, manager) for manager in placed.controller_managers),
         *(scheduler_actor(builder, scheduler) for scheduler in placed.schedulers),
-        *(node_actor(builder, index, node) for index, node in enumerate(placed.nodes)),
+        *(node_actor(builder, index, node) for index, node in nodes),
         *(fleet_actor(builder, fleet) for fleet in placed.fleets),
+        *_host_services(builder.cluster, placed),
     )
+
+
+def _host_services(cluster: ClusterSpec, placed: Layout) -> Iterator[ActorSpec]:
+    """Yield the optional actors that listen on the host of the cluster's directory."""
+
+    def actor(name: str, class_path: str, config: dict[str, Any]) -> ActorSpec:
+        component = ComponentSpec(f"cluster.compose.{class_path}", config)
+        return ActorSpec(name, name, (component,), cluster.home, (), log(name))
+
+    def log(name: str) -> str:
+        return cluster.path("logs", f"{name}.log")
+
+    if cluster.published_ports and not cluster.in_namespaces:
+        nodes = {node.name: node.address for node in placed.nodes}
+        config = {"mappings": cluster.published_ports, "nodes": nodes}
+        yield actor(PUBLISHED_PORTS, "published_ports:PublishedPorts", config)
+    if port := cluster.local_registry:
+        settings = {"port": port, "directory": cluster.path("registry"), "log": log(REGISTRY)}
+        yield actor(REGISTRY, "local_registry:LocalRegistry", settings)

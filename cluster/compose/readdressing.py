@@ -82,18 +82,19 @@ class Readdressing:
 
     def _nodes(self, objects: Mapping[str, Object]) -> Changes:
         """Keep simulated nodes, reset those of the new cluster, and delete all others."""
-        own = {node.name: index for index, node in enumerate(self.layout.nodes)}
+        own = {node.name: position for position, node in enumerate(self.layout.nodes)}
         changes: Changes = {}
         for key, node in _below(objects, NODES):
-            if (index := own.get(node["metadata"]["name"])) is not None:
-                changes[key] = self._unregistered(node, index)
+            if (position := own.get(node["metadata"]["name"])) is not None:
+                changes[key] = self._unregistered(node, position)
             elif FLEET not in (node["metadata"].get("labels") or {}):
                 changes[key] = None
         return changes
 
-    def _unregistered(self, old: Object, index: int) -> Object:
+    def _unregistered(self, old: Object, position: int) -> Object:
         """Return the Node as its kubelet would create it, with the old labels and taints."""
-        placed, cluster = self.layout.nodes[index], self.cluster
+        placed, cluster = self.layout.nodes[position], self.cluster
+        index = cluster.node_indices[position]
         external_ip = placed.address if cluster.has_external_cloud else ""
         new = node_object.node(placed.name, {}, cluster.pod_range(index), external_ip=external_ip)
         spec, metadata = dict(old.get("spec") or {}), dict(old["metadata"])

@@ -50,6 +50,10 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     }
     front, front_files = builder.front_proxy()
     config |= front
+    if builder.cluster.feature_gates:
+        config["feature_gates"] = builder.cluster.feature_gates
+    if builder.cluster.runtime_config:
+        config["runtime_config"] = builder.cluster.runtime_config
     if builder.cluster.audit_policy:
         log = builder.cluster.path("logs", f"{server.name}-audit.log")
         config["audit"] = {"policy": builder.cluster.audit_policy, "log": log}

@@ -13,7 +13,8 @@ import pytest
 import yaml
 
 from cluster.chaos import experiment
-from cluster.cli.main import cli
+from cluster.cli import cluster_file
+from cluster.cli.main import cli, up
 from cluster.kubelet import configuration
 from cluster.kubelet.images import settings
 from cluster.machinery import defaulting, resources, validation
@@ -66,6 +67,8 @@ def check_manifest(manifest: Any) -> None:
         experiment.read(head | {"metadata": {"name": "x"}, "spec": {"faults": manifest}})
     elif manifest.get("kind") == "KubeletConfiguration":
         configuration.parse(manifest)
+    elif manifest.get("kind") == "Cluster":
+        assert set(manifest) - {"apiVersion", "kind"} <= set(cluster_file.fields(up))
     elif manifest.get("kind") == "Experiment":
         experiment.read(manifest)
     elif manifest.get("kind") == "OperatorTest":

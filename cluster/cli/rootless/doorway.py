@@ -1,4 +1,5 @@
-"""How the machine reaches a cluster in namespaces: its API servers, NodePorts, load balancers.
+"""Forwards the host's connections into a cluster's namespaces: to API servers, NodePorts, load
+balancers, published ports and the local registry.
 
 `python -m cluster.cli.rootless.doorway FOLDER [PID...]` runs for as long as the namespaces do, and
 then ends these processes, which are the cluster's way out.
@@ -25,7 +26,8 @@ from cluster.cli import spec_file
 from cluster.cli.rootless import namespaces
 from cluster.cli.rootless.sockets import InsideNetwork
 from cluster.client import Client, ClientConfig, Informer
-from cluster.compose import ClusterSpec, api_address
+from cluster.compose import ClusterSpec, api_address, published_ports
+from cluster.compose.node_options import LOCALHOST
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.records import Process
 from cluster.machinery.endpoints import Backend
@@ -76,15 +78,21 @@ def to_load_balancers(services: Iterable[Any]) -> Rules:
     }
 
 
-def node_addresses(nodes: Iterable[Any]) -> list[str]:
-    return [
-        each["address"]
+def to_registry(port: int) -> Rules:
+    rule = Rule("registry", (Backend(LOCALHOST, port),))
+    return {Frontend(LOCALHOST, port, "TCP"): rule} if port else {}
+
+
+def node_addresses(nodes: Iterable[Any]) -> dict[str, str]:
+    """Return the IPv4 address of each real node, by name."""
+    return {
+        node["metadata"]["name"]: each["address"]
         for node in nodes
         for each in (node.get("status") or {}).get("addresses") or ()
         if each["type"] == "InternalIP"
         and ":" not in each["address"]
         and "raykube.dev/fleet" not in (node["metadata"].get("labels") or {})
-    ]
+    }
 
 
 def take(address: str) -> socket.socket | None:
@@ -127,8 +135,12 @@ async def run(folder: Path) -> None:
     while found.is_alive():
         taken = taken or take(cluster.ray_address)
         services, nodes = (informer.list() for informer in informers)
-        rules = to_servers(servers) | to_node_ports(services, node_addresses(nodes))
-        rules |= to_load_balancers(services)
+        addresses = node_addresses(nodes)
+        rules = to_node_ports(services, [*addresses.values()]) | to_load_balancers(services)
+        # Ports that the user asked for win a conflict, and are bound first.
+        own = published_ports.rules(cluster.port_mappings, addresses)
+        own |= to_registry(cluster.local_registry)
+        rules = own | rules | own | to_servers(servers)
         refused = await proxy.apply(rules)
         for frontend in set(refused) - failed:
             log.warning("%s:%d: %s", frontend.host, frontend.port, refused[frontend])

@@ -52,7 +52,7 @@ def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
             way.kill()
     else:
         _open_doorway(clusters.folder(name), [way.pid for way in ways])
-        if detection.recorded(str(clusters.folder(name) / "nodes" / "node-0")) is None:
+        if not any(detection.recorded(str(node)) for node in clusters.folder(name).glob("nodes/*")):
             missing.append(
                 "pods have no limits: `systemd-run --user --scope raykube up` gives some"
             )

@@ -19,7 +19,8 @@ RECORD = "namespaces.json"
 INSIDE = "RAYKUBE_NAMESPACES"
 """In the environment of a command that runs inside: what to record."""
 _KINDS = ("--user", "--net", "--mount", "--pid")
-_MAKE = ["unshare", *_KINDS, "--ipc", "--mount-proc", "--map-root-user", "--fork", "--kill-child"]
+MAKE = ["unshare", *_KINDS, "--ipc", "--mount-proc", "--map-root-user", "--fork", "--kill-child"]
+HINT = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
 _TIMEOUT_S = 60.0
 
 
@@ -56,11 +57,10 @@ def make() -> Namespaces:
     ranges = [["--map-auto"]] if shutil.which("newuidmap") else []
     said = ""
     for more in [*ranges, []]:
-        made, said = _make([*_MAKE, *more])
+        made, said = _make([*MAKE, *more])
         if made is not None:
             return made
-    hint = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
-    raise NoNamespaces(f"this machine gives ordinary users no namespaces: {said} ({hint})")
+    raise NoNamespaces(f"this machine gives ordinary users no namespaces: {said} ({HINT})")
 
 
 def _make(command: Sequence[str]) -> tuple[Namespaces | None, str]:

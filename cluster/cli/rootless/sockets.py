@@ -19,8 +19,8 @@ from cluster.cli.rootless.namespaces import Namespaces
 _SERVE = """
 import os, socket
 with socket.socket(fileno=0) as asking:
-    while asking.recv(1):
-        with socket.socket() as made:
+    while kind := asking.recv(1):
+        with socket.socket(type=kind[0]) as made:
             socket.send_fds(asking, [b"."], [made.fileno()])
 """
 
@@ -55,7 +55,8 @@ class InsideNetwork(SystemNetwork):
         tls: ssl.SSLContext | None = None,
         server_name: str | None = None,
     ) -> tuple[asyncio.Transport, Any]:
-        loop, made = asyncio.get_running_loop(), self._make()
+        loop, made = asyncio.get_running_loop(), self._make(socket.SOCK_STREAM)
+        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             await loop.sock_connect(made, (host, port))
             name = (server_name or host) if tls else None
@@ -64,13 +65,22 @@ class InsideNetwork(SystemNetwork):
             made.close()
             raise
 
-    def _make(self) -> socket.socket:
+    async def listen_udp(
+        self, host: str, port: int, factory: ProtocolFactory, *, reuse_port: bool = False
+    ) -> asyncio.DatagramTransport:
+        """Listen on the host. Port 0 is a client's socket for a backend, so it is made inside."""
+        if port:
+            return await super().listen_udp(host, port, factory)
+        loop, made = asyncio.get_running_loop(), self._make(socket.SOCK_DGRAM)
+        transport, _ = await loop.create_datagram_endpoint(factory, sock=made)
+        return transport
+
+    def _make(self, kind: socket.SocketKind) -> socket.socket:
         """The helper answers at once, or is gone."""
-        self._asking.send(b"?")
+        self._asking.send(bytes([kind]))
         data, descriptors, _, _ = socket.recv_fds(self._asking, 1, 1)
         if not data:
             raise ConnectionError("the cluster's namespaces are gone")
         made = socket.socket(fileno=descriptors[0])
         made.setblocking(False)
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return made

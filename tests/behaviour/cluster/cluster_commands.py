@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import other_user
 import pytest
 from patience import seconds
 
@@ -74,6 +75,23 @@ class Cluster:
             if entry["kind"] == kind and leads in (True, name):
                 return name
         raise LookupError(f"no {kind} leads")
+
+
+class OrdinaryCluster(Cluster):
+    """`raykube` is run by somebody else, kubectl by whoever has the kubeconfig."""
+
+    USER = 12321
+
+    def raykube(self, *arguments: str, check: bool = True):
+        environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": self.home,
+            "USER": "ordinary",
+            "RAYKUBE_NAME": self.name,
+            "RAYKUBE_HOST_FILES": "always",
+        }
+        command = other_user.command(self.USER, *RAYKUBE, *arguments)
+        return run(command, environment, check=check, timeout_s=seconds(400))
 
 
 def run(

@@ -73,6 +73,19 @@ ELSEWHERE = {
         "kubectl rollout status deployment/web --namespace shop",
         "raykube chaos run examples/shop/experiment.yaml --junit shop.xml",
     ],
+    "tests/behaviour/cluster/test_kind_habits.py": [
+        "raykube up --config cluster.yaml",
+        "raykube up -p 8080:80 -p 8443:443",
+        "raykube up --local-registry 5001",
+        "raykube nodes add 2 --label tier=web",
+        "raykube nodes remove node-1",
+        "raykube doctor",
+        "raykube export logs out",
+    ],
+    "tests/unit/cli/test_everyday_commands.py": [
+        "source <(raykube completion bash)",
+        "raykube completion fish | source",
+    ],
     "tests/behaviour/cluster/test_kubectl.py": ["scripts/run", "kubectl describe node node-0"],
     "tests/behaviour/cluster/test_lifecycle.py": [
         "raykube up --name test --members 1 --nodes 1",

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import other_user
 import pytest
-from cluster_commands import RAYKUBE, Cluster, fetch, run, stoppable
+from cluster_commands import OrdinaryCluster, fetch, stoppable
 from patience import eventually, seconds, timeout
 
 pytestmark = pytest.mark.cluster
 
-USER = 12321
+USER = OrdinaryCluster.USER
 ASK_THE_API = """
 import json, os, ssl, urllib.request
 folder = "/var/run/secrets/kubernetes.io/serviceaccount/"
@@ -38,21 +38,6 @@ def processes_of(home: str) -> list[str]:
             if f"HOME={home}".encode() in (folder / "environ").read_bytes().split(b"\0"):
                 found.append((folder / "cmdline").read_text())
     return found
-
-
-class OrdinaryCluster(Cluster):
-    """`raykube` is run by somebody else, kubectl by whoever has the kubeconfig."""
-
-    def raykube(self, *arguments: str, check: bool = True):
-        environment = {
-            "PATH": os.environ["PATH"],
-            "HOME": self.home,
-            "USER": "ordinary",
-            "RAYKUBE_NAME": self.name,
-            "RAYKUBE_HOST_FILES": "always",
-        }
-        command = other_user.command(USER, *RAYKUBE, *arguments)
-        return run(command, environment, check=check, timeout_s=seconds(400))
 
 
 @pytest.fixture

@@ -48,7 +48,7 @@ def test_a_name_can_be_taken_only_once_until_it_is_free_again():
     with pytest.raises(CommandError, match="exists already") as refused:
         clusters.create("one")
     assert refused.value.code == EXISTS
-    assert "raykube down --name one" in refused.value.hint
+    assert "raykube stop --name one" in refused.value.hint
 
 
 @pytest.mark.parametrize("name", ["", "Big", "a/b", "-a", "a" * 40, "..", "a_b"])

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.cli import cloud, main, settings_files, up
 from cluster.cli.errors import CommandError
+from cluster.cli.up_options import UpOptions
 from cluster.compose import ClusterSpec
 
 
@@ -30,30 +31,28 @@ def test_a_pool_is_a_list_of_ranges() -> None:
         cloud.pool("192.0.2.8-")
 
 
+def options(words: str) -> UpOptions:
+    return UpOptions.of(main.up.make_context("up", words.split()))
+
+
 def test_only_a_ray_cluster_has_machines_for_more_nodes() -> None:
-    options = {"max_nodes": 5, "nodes": 3, "ray_address": "auto"}
-    assert cloud.max_nodes(options) == 5
-    for wrong in ({"ray_address": ""}, {"nodes": 6}):
+    assert cloud.max_nodes(options("--max-nodes 5 --ray-address auto")) == 5
+    for wrong in ("", "--ray-address auto --nodes 6", "--ray-address auto --nodes auto"):
         with pytest.raises(CommandError, match="--max-nodes"):
-            cloud.max_nodes(options | wrong)
+            cloud.max_nodes(options(f"--max-nodes 5 {wrong}"))
 
 
 def test_nodes_follow_the_machines_of_a_ray_cluster_if_they_are_to() -> None:
-    options = {"max_nodes": 0, "nodes": "auto", "ray_address": "auto", "cloud_provider": "auto"}
-    assert cloud.nodes(options)["each_machine"]
-    assert cloud.nodes(options | {"ray_address": ""}) == {"nodes": 1, "each_machine": False}
-    assert cloud.nodes(options | {"nodes": 4}) == {"nodes": 4, "each_machine": False}
+    assert cloud.nodes(options("--nodes auto --ray-address auto")) == (1, True)
+    assert cloud.nodes(options("--nodes auto")) == (1, False)
+    assert cloud.nodes(options("--nodes 4 --ray-address auto")) == (4, False)
     with pytest.raises(CommandError, match="cloud provider ray"):
-        cloud.nodes(options | {"cloud_provider": "aws"})
-    with pytest.raises(CommandError, match="--max-nodes"):
-        cloud.max_nodes(options | {"max_nodes": 5})
+        cloud.nodes(options("--nodes auto --ray-address auto --cloud-provider aws"))
 
 
 @pytest.mark.parametrize("nodes", ["auto", "4"])
 def test_every_number_of_nodes_makes_a_specification(nodes: str) -> None:
-    words = ["--nodes", nodes, "--ray-address", "auto", "--pod-network", "host"]
-    options = main.up.make_context("up", words).params
-    settings = up._settings(options | {"members": int(options["members"])})
+    settings = up._settings(options(f"--nodes {nodes} --ray-address auto --pod-network host"))
     assert settings["each_machine"] == (nodes == "auto")
     ClusterSpec("one", "/var/lib/one", 16, **settings)
 
@@ -74,4 +73,5 @@ def test_settings_are_those_of_the_provider(tmp_path: Path) -> None:
 def test_resources_are_shared_by_default_only_on_a_given_ray_cluster(
     option: bool | None, address: str, shares: bool
 ) -> None:
-    assert cloud.shares_resources({"share_resources": option, "ray_address": address}) == shares
+    flag = {None: "", True: "--share-resources", False: "--no-share-resources"}[option]
+    assert cloud.shares_resources(options(f"{flag} --ray-address={address}")) == shares

@@ -1,0 +1,146 @@
+"""Commands with the names that users of kind, k3d and minikube type, or a pointer to ours."""
+
+from __future__ import annotations
+
+import importlib
+import os
+from typing import Any
+
+import click
+
+from cluster.cli.errors import EXIT_CODES
+from cluster.cli.options import NAME, QUIET, of_copy
+
+POINTERS = {
+    "addons": "Ingress and metrics are built in; for a registry see `raykube up --local-registry`",
+    "build": "raykube needs no node image; for your own images see `raykube image load`",
+    "cluster": "see `raykube up`, `raykube stop`, `raykube down` and `raykube clusters`",
+    "ip": "see `kubectl get nodes -o wide`, or publish a port: `raykube up -p 8080:80`",
+    "mount": "see `raykube up --mount HOST_PATH:NODE_PATH`",
+    "node": "see `raykube nodes add` and `raykube nodes remove`",
+    "pause": "see `raykube stop` and `raykube start`",
+    "profile": "see `raykube clusters`, and the option --name",
+    "registry": "see `raykube up --local-registry 5001`",
+    "service": "NodePorts are open on localhost: see `kubectl get services`",
+    "ssh": "nodes are processes of their host; see `raykube logs node-0` and `kubectl debug`",
+    "tunnel": "LoadBalancer Services need no tunnel: see `kubectl get services`",
+}
+
+
+class PointingGroup(click.Group):
+    """Responds to another tool's command with the name of ours."""
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[0] in POINTERS and args[0] not in self.commands and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}: {POINTERS[args[0]]}")
+        return super().resolve_command(ctx, args)
+
+
+def _module(name: str) -> Any:
+    return importlib.import_module(f"cluster.cli.{name}")
+
+
+@click.group(hidden=True)
+def create() -> None:
+    """`create cluster` is kind's name for `raykube up`."""
+
+
+@click.group(hidden=True)
+def delete() -> None:
+    """`delete cluster` is kind's name for `raykube down`."""
+
+
+@delete.command("cluster", epilog=EXIT_CODES)
+@NAME
+@click.option("--kubeconfig", hidden=True, expose_value=False)  # The cluster has recorded the file.
+@QUIET
+@click.pass_context
+def delete_cluster(context: click.Context, name: str, quiet: bool) -> None:
+    """Delete a cluster with all its data. As with kind, it is no error if there is none."""
+    if _module("clusters").folder(name).exists():
+        context.invoke(_sibling(context, "down"), name=name, quiet=quiet)
+    elif not quiet:
+        click.echo(f"There is no cluster named {name}.", err=True)
+
+
+def _sibling(context: click.Context, name: str) -> click.Command:
+    root = context.find_root().command
+    assert isinstance(root, click.Group)
+    return root.commands[name]
+
+
+@delete.command("clusters", context_settings={"ignore_unknown_options": True})
+@click.argument("names", nargs=-1, expose_value=False)
+def delete_clusters() -> None:
+    """See `raykube down --all`."""
+    raise click.UsageError("use `raykube down --all`, or `raykube down --name NAME` for each one")
+
+
+@click.group(hidden=True)
+def get() -> None:
+    """List clusters and nodes, or print a kubeconfig, as kind does."""
+
+
+@get.command("clusters")
+def get_clusters() -> None:
+    """Print the name of each cluster."""
+    for name in _module("clusters").names():
+        click.echo(name)
+
+
+@get.command("nodes")
+@of_copy
+def get_nodes(name: str) -> None:
+    """Print the name of each real node."""
+    folder = _module("clusters").load_copy(name).folder
+    for component, entry in importlib.import_module("actors.discovery").read(folder).items():
+        if entry["kind"] == "node":
+            click.echo(component)
+
+
+@click.group(hidden=True)
+def load() -> None:
+    """kind's names for `raykube image load`."""
+
+
+@load.command("docker-image")
+@NAME
+@click.argument("images", nargs=-1, required=True)
+def load_docker_image(name: str, images: tuple[str, ...]) -> None:
+    """Load IMAGES from this host's Docker."""
+    _module("images").load(name, [f"docker:{image}" for image in images], "")
+
+
+@load.command("image-archive")
+@NAME
+@click.argument("archives", nargs=-1, required=True, type=click.Path(exists=True))
+def load_image_archive(name: str, archives: tuple[str, ...]) -> None:
+    """Load the images in ARCHIVES, which `docker save` has written."""
+    _module("images").load(name, [os.path.abspath(archive) for archive in archives], "")
+
+
+@click.group(epilog=EXIT_CODES)
+def export() -> None:
+    """Export a cluster's logs or its kubeconfig."""
+
+
+@export.command("logs", epilog=EXIT_CODES)
+@NAME
+@click.argument("directory", required=False, type=click.Path(file_okay=False))
+def export_logs(name: str, directory: str | None) -> None:
+    """Copy the logs of all components and containers, with the cluster's state, to DIRECTORY.
+
+    The default is a new temporary directory. Its path is printed. Secrets, keys and the values of
+    environment variables are left out.
+    """
+    _module("export_logs").run(name, directory)
+
+
+@export.command("kubeconfig", epilog=EXIT_CODES)
+@NAME
+@click.option("--kubeconfig", "path", default="", metavar="FILE", help="Default: kubectl's file.")
+def export_kubeconfig(name: str, path: str) -> None:
+    """Merge the cluster's context into a kubeconfig file, and make it the current context."""
+    _module("show_kubeconfig").export(name, path)

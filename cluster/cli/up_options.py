@@ -1,0 +1,73 @@
+"""The values of the options of `raykube up`. `cluster.cli.main` declares and documents them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+
+import click
+
+if TYPE_CHECKING:
+    from cluster.compose.node_options import Label, Mount, PortMapping, Taint
+
+
+@dataclass(frozen=True, kw_only=True)
+class UpOptions:
+    given: frozenset[str]
+    """The options that come from the command line, the environment or --config."""
+    name: str
+    members: int
+    nodes: int | Literal["auto"]
+    node_labels: Sequence[Label]
+    node_taints: Sequence[Taint]
+    mounts: Sequence[Mount]
+    published_ports: Sequence[PortMapping]
+    local_registry: int
+    machine_grace_period: float
+    max_nodes: int
+    share_resources: bool | None
+    simulated_nodes: int
+    fleets: int
+    api_servers: int | Literal["auto"]
+    api_port: int | None
+    feature_gates: Sequence[str]
+    runtime_config: Sequence[str]
+    controllers: str
+    controller_groups: Sequence[str]
+    metrics: bool
+    ingress: bool
+    chaos: bool
+    runtime: str
+    pod_network: str
+    cluster_cidr: str
+    service_cluster_ip_range: str
+    proxy_mode: str
+    cloud_provider: str
+    cloud_config: str | None
+    load_balancer_pool: str
+    ipvs_scheduler: str
+    registries: str | None
+    oci_runtime: str
+    host_files: str
+    kubelet_config: str | None
+    runtime_endpoint: str
+    etcd: bool
+    restore: str | None
+    backup_every: float
+    backup_keep: int
+    backup_dir: str | None
+    audit_policy: str | None
+    scheduler_config: str | None
+    wait: float
+    ray_address: str
+    kubeconfig: str
+    retain: bool
+    quiet: bool
+
+    @classmethod
+    def of(cls, context: click.Context) -> UpOptions:
+        default, values = click.core.ParameterSource.DEFAULT, dict(context.params)
+        given = {name for name in values if context.get_parameter_source(name) is not default}
+        values["members"] = int(values["members"])
+        return cls(given=frozenset(given), **values)

@@ -1,0 +1,86 @@
+"""kind's verbs, `doctor`, `export` and `completion`, without a running cluster."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from cluster.cli import clusters, export_logs, kind_verbs
+from cluster.cli.errors import CommandError
+from cluster.cli.main import cli
+
+
+@pytest.fixture(autouse=True)
+def kubeconfig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
+    return tmp_path / "kubeconfig"
+
+
+def raykube(*words: str) -> Result:
+    return CliRunner().invoke(cli, words)
+
+
+def test_clusters_are_listed_and_deleted_as_with_kind() -> None:
+    clusters.create("one")
+    assert raykube("get", "clusters").stdout == "one\n"
+    for _ in range(2):
+        assert raykube("delete", "cluster", "--name", "one").exit_code == 0
+        assert clusters.names() == []
+
+
+@pytest.mark.parametrize("verb", kind_verbs.POINTERS)
+def test_a_verb_of_another_tool_points_to_ours(verb: str) -> None:
+    done = raykube(verb, "list")
+    assert done.exit_code == 2
+    assert kind_verbs.POINTERS[verb] in done.output
+
+
+def test_the_doctor_gives_a_remedy_for_each_finding(
+    kubeconfig: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clusters.create("stopped")
+    Path(clusters.create("damaged").path("cluster.json")).write_text("{")
+    kubeconfig.write_text("clusters: [")
+    monkeypatch.setenv("PATH", "")
+    done = raykube("doctor", "-o", "json")
+    assert isinstance(done.exception, CommandError)
+    findings = json.loads(done.stdout)
+    levels = {each["subject"]: each["level"] for each in findings}
+    assert levels["cluster stopped"] == "ok"
+    assert levels["cluster damaged"] == levels["kubeconfig"] == "error"
+    assert levels["haproxy"] == "warning"
+    assert all(each["remedy"] for each in findings if each["level"] != "ok")
+
+
+def test_logs_of_a_stopped_cluster_are_exported_without_passwords(tmp_path: Path) -> None:
+    cluster = clusters.create("default", proxies={"https": "http://me:hunter2@proxy.example"})
+    Path(cluster.path("logs", "store-0.log")).write_text("elected\n")
+    (pod := Path(cluster.node_folder("node-0"), "logs/pods/default_web_1/web")).mkdir(parents=True)
+    (pod / "0.log").write_text("listening\n")
+    done = raykube("export", "logs", str(target := tmp_path / "out"))
+    assert done.exit_code == 0, done.exception
+    assert "failed to export nodes, pods and events" in done.output
+    assert (target / "components/store-0.log").read_text() == "elected\n"
+    assert (target / "pods/default_web_1/web/0.log").read_text() == "listening\n"
+    assert "hunter2" not in (target / "cluster.json").read_text()
+
+
+def test_exported_pods_have_no_values_of_variables() -> None:
+    applied = {"kubectl.kubernetes.io/last-applied-configuration": "hunter2"}
+    container = {"name": "web", "env": [{"name": "PASSWORD", "value": "hunter2"}]}
+    pod = {"metadata": {"annotations": applied}, "spec": {"containers": [container]}}
+    text = json.dumps(export_logs.without_environment(pod))
+    assert "PASSWORD" in text
+    assert "hunter2" not in text
+
+
+def test_completion_offers_commands_and_reads_no_file() -> None:
+    assert "_RAYKUBE_COMPLETE=zsh_complete" in raykube("completion", "zsh").stdout
+    for line, offer in (("raykube doc", "doctor"), ("raykube up --config - --pub", "--publish")):
+        words = {"COMP_WORDS": line, "COMP_CWORD": str(line.count(" "))}
+        environment = {"_RAYKUBE_COMPLETE": "bash_complete", **words}
+        done = CliRunner().invoke(cli, env=environment, prog_name="raykube")
+        assert done.stdout == f"plain,{offer}\n"
