@@ -98,7 +98,7 @@ def _converted(settings: Mapping[str, Any], context: click.Context) -> dict[str,
 def _texts(option: click.Parameter, field: str, value: Any) -> Iterable[str]:
     """Return the value as it would be typed, once for each use of the flag."""
     if option.multiple and isinstance(value, dict):
-        return [f"{key}={_text(field, each)}" for key, each in value.items()]
+        return [kind_file.pair(field, key, each) for key, each in value.items()]
     listed = value if option.multiple and isinstance(value, list) else [value]
     return [_text(field, each) for each in listed]
 

@@ -107,8 +107,7 @@ def _nodes(nodes: list[Object], result: Translation) -> None:
         if node.get("image"):
             result.warnings.append(f"{place}image is ignored: nodes run Kubernetes {GIT_VERSION}")
         for key, value in (node.get("labels") or {}).items():
-            text = str(value).lower() if isinstance(value, bool) else "" if value is None else value
-            result.settings["nodeLabel"].append(f"{key}={text}{at}")
+            result.settings["nodeLabel"].append(pair(f"{place}labels", key, value) + at)
         for number, mount in enumerate(node.get("extraMounts") or ()):
             _mount(mount, f"{place}extraMounts[{number}]", at, result)
         for number, port in enumerate(node.get("extraPortMappings") or ()):
@@ -118,6 +117,14 @@ def _nodes(nodes: list[Object], result: Translation) -> None:
         raise FieldError("nodes", "nodes: at least one node must have the role control-plane")
     members = max(count for count in (1, 3, 5) if count <= control_planes)
     result.settings.update(nodes=len(nodes), members=members, apiServers=control_planes)
+
+
+def pair(place: str, key: str, value: Any) -> str:
+    """Return an entry of a mapping as KEY=VALUE. Raises FieldError if YAML may have changed it."""
+    if isinstance(value, float | list | dict):  # YAML reads the version 1.10 as the number 1.1.
+        raise FieldError(f"{place}.{key}", f"{place}.{key}: expected a string; put it in quotes")
+    text = str(value).lower() if isinstance(value, bool) else "" if value is None else value
+    return f"{key}={text}"
 
 
 def _require(entry: Object, place: str, *names: str) -> None:

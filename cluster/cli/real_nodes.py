@@ -105,7 +105,7 @@ def without_nodes(cluster: ClusterSpec, names: Collection[str]) -> ClusterSpec:
 
 
 def check_targets(options: Sequence[Any], nodes: Sequence[str]) -> None:
-    """Raise CommandError if an option ends with an `@NODE` that is not one of these nodes."""
+    """Raise CommandError if an option's `@NODE` is not one of these nodes."""
     for option in options:
         if option.node and option.node not in nodes:
             hint = f"use one of: {', '.join(nodes)}" if nodes else "the cluster has no nodes"

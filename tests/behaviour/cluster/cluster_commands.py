@@ -78,7 +78,7 @@ class Cluster:
 
 
 class OrdinaryCluster(Cluster):
-    """`raykube` is run by somebody else, kubectl by whoever has the kubeconfig."""
+    """Runs `raykube` as an ordinary user, and kubectl as the test's own user."""
 
     USER = 12321
 

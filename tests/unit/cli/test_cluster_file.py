@@ -134,6 +134,8 @@ def test_a_single_node_of_kind_runs_pods() -> None:
         (OURS + "publish: ['70000:80']", "ports from 1 to 65535"),
         (OURS + "nodeTaint: [a=b]", "NoSchedule, PreferNoSchedule"),
         (KINDS + "nodes: [{role: worker}]", "at least one node must have the role control-plane"),
+        (OURS + "nodeLabel: {version: 1.10}", "nodeLabel.version: .*quotes"),
+        (KINDS + "nodes: [{labels: {version: 1.10}}]", "labels.version: .*quotes"),
         (KINDS + "nodes: [{rol: worker}]", "did you mean role"),
         (KINDS + "nodes: [{extraMounts: [{hostPath: /a}]}]", "containerPath is required"),
         (KINDS + "nodes: [{extraPortMappings: [{containerPort: 80}]}]", "no random port"),
