@@ -13,6 +13,8 @@ from wsproto.events import BytesMessage, CloseConnection, Message, Ping, Pong, T
 from cluster.streaming.link import Link
 
 _GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
+CHANNEL_BYTES_MAX = 32 << 10
+"""Some clients close the connection on a message of more than 64 KiB."""
 NORMAL, PROTOCOL_ERROR, TOO_LARGE = 1000, 1002, 1009
 
 
@@ -111,6 +113,15 @@ class WebSocket:
 
     async def send_text(self, data: bytes) -> None:
         await self._send(TextMessage(data.decode()))
+
+    async def send_on_channel(self, channel: int, data: bytes, *, as_base64: bool) -> None:
+        """Send data in Kubernetes' channel protocol, in messages no larger than upstream's."""
+        for start in range(0, len(data) or 1, CHANNEL_BYTES_MAX):
+            part = data[start : start + CHANNEL_BYTES_MAX]
+            if as_base64:
+                await self.send_text(bytes([ord("0") + channel]) + base64.b64encode(part))
+            else:
+                await self.send(bytes([channel]) + part)
 
     async def ping(self) -> None:
         await self._send(Ping(), urgent=True)

@@ -101,10 +101,7 @@ class WebSocketCommandClient:
         await self._send(STDERR if error else STDOUT, data)
 
     async def _send(self, channel: int, data: bytes) -> None:
-        if self._base64:
-            await self._socket.send_text(b"%d%s" % (channel, base64.b64encode(data)))
-        else:
-            await self._socket.send(bytes([channel]) + data)
+        await self._socket.send_on_channel(channel, data, as_base64=self._base64)
 
     async def next_size(self) -> Size | None:
         while self._size is None:

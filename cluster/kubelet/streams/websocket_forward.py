@@ -98,8 +98,4 @@ class WebSocketPortForward:
             self._channel = None
 
     async def send(self, channel: int, data: bytes) -> None:
-        if self._base64:
-            text = bytes([ord("0") + channel]) + base64.b64encode(data)
-            await self._socket.send_text(text)
-        else:
-            await self._socket.send(bytes([channel]) + data)
+        await self._socket.send_on_channel(channel, data, as_base64=self._base64)
