@@ -13,6 +13,7 @@ from cluster.cli import clusters
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setenv("RAYKUBE_HOME", str(tmp_path / "home"))
+    monkeypatch.delenv("RAYKUBE_NAME", raising=False)
     monkeypatch.setattr(clusters, "_reservations", reservations := [])
     yield tmp_path / "home"
     for reservation in reservations:
