@@ -39,7 +39,7 @@ def run(name: str, directory: str | None) -> None:
     target.mkdir(parents=True, exist_ok=True)
     versions = {"raykube": VERSION, "ray": ray_version.installed(), "python": sys.version}
     settings = {k: v for k, v in cluster.to_dict().items() if k not in _MAY_HOLD_PASSWORDS}
-    _write_json(target / "cluster.json", {"versions": versions, "settings": settings})
+    _write_json(target / "settings.json", {"versions": versions, "settings": settings})
     _write_json(target / "status.json", components := discovery.read(cluster.folder))
     shutil.copytree(clusters.folder(name) / "logs", target / "components", dirs_exist_ok=True)
     for component in components:

@@ -65,7 +65,7 @@ def test_logs_of_a_stopped_cluster_are_exported_without_passwords(tmp_path: Path
     assert "failed to export nodes, pods and events" in done.output
     assert (target / "components/store-0.log").read_text() == "elected\n"
     assert (target / "pods/default_web_1/web/0.log").read_text() == "listening\n"
-    assert "hunter2" not in (target / "cluster.json").read_text()
+    assert "hunter2" not in (target / "settings.json").read_text()
 
 
 def test_exported_pods_have_no_values_of_variables() -> None:
