@@ -147,10 +147,11 @@ class KubeletServer:
         previous = flag(request.query, "previous")
         if previous and len(attempts) < 2:
             return _text(400, f'previous terminated container "{what}" not found\n')
-        if not attempts:
-            return _text(400, f'container "{what}" is waiting to start\n')
-        chosen = attempts[-2 if previous else -1]
         _, namespace, pod, name = request.path.strip("/").split("/")
+        if not attempts:
+            reason = waiting_reason(self._pods.pod_objects(), f"{namespace}/{pod}", name)
+            return _text(400, f'container "{what}" is waiting to start: {reason}\n')
+        chosen = attempts[-2 if previous else -1]
 
         def latest() -> Container:
             now = self._pods.container_attempts(namespace, pod, name) or ()
@@ -165,6 +166,21 @@ class KubeletServer:
         """What the container has printed; `latest` tells how it is now."""
         path, clock = latest().log_path, self._seams.clock
         return logs.read(path, options, clock, lambda: latest().running)
+
+
+def waiting_reason(pods: Sequence[Object], key: str, container: str) -> str:
+    """Return why a container has not started, in the words of upstream's log endpoint."""
+    status = next((pod.get("status") or {} for pod in pods if meta.key(pod) == key), {})
+    lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
+    statuses = (each for name in lists for each in status.get(name) or ())
+    found: Object = next((each for each in statuses if each["name"] == container), {})
+    reason: str = ((found.get("state") or {}).get("waiting") or {}).get("reason") or ""
+    explained = {
+        "": "ContainerCreating",  # The first status has not been reported yet.
+        "ErrImagePull": "image can't be pulled",
+        "ImagePullBackOff": "trying and failing to pull image",
+    }
+    return explained.get(reason, reason)
 
 
 def flag(query: Mapping[str, str], name: str) -> bool:

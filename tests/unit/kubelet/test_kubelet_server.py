@@ -16,7 +16,7 @@ from patience import seconds
 from actors import tls
 from actors.seams import system_seams
 from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.server import KubeletServer
+from cluster.kubelet.server import KubeletServer, waiting_reason
 from cluster.pki import Authority
 
 HOST = "127.78.2.1"
@@ -197,3 +197,18 @@ def test_logs_of_services_are_told_where_the_node_allows_it(rig: Rig, tmp_path: 
     finally:
         logging.getLogger().removeHandler(own)
         own.close()
+
+
+@pytest.mark.parametrize(
+    ("reason", "shown"),
+    [
+        (None, "ContainerCreating"),
+        ("PodInitializing", "PodInitializing"),
+        ("ErrImagePull", "image can't be pulled"),
+        ("ImagePullBackOff", "trying and failing to pull image"),
+    ],
+)
+def test_logs_of_a_waiting_container_name_the_reason(reason: str | None, shown: str) -> None:
+    statuses = [{"name": "c", "state": {"waiting": {"reason": reason}}}] if reason else []
+    pod = {"metadata": {"namespace": "n", "name": "p"}, "status": {"containerStatuses": statuses}}
+    assert waiting_reason([pod], "n/p", "c") == shown
