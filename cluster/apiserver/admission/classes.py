@@ -7,16 +7,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.apiserver.admission.chain import Plugin, Review
-from cluster.machinery import quantity, status
+from cluster.machinery import default_classes, quantity, status
 from cluster.machinery.meta import Object
 
 ListClasses = Callable[[], Sequence[Object]]
 FindClass = Callable[[str], Awaitable[Object | None]]
 
-STORAGE_DEFAULT = "storageclass.kubernetes.io/is-default-class"
-STORAGE_DEFAULT_BETA = "storageclass.beta.kubernetes.io/is-default-class"
-STORAGE_CLASS_BETA = "volume.beta.kubernetes.io/storage-class"
-INGRESS_DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 INGRESS_CLASS_OLD = "kubernetes.io/ingress.class"
 
 
@@ -24,26 +20,15 @@ def _annotations(obj: Object) -> dict[str, str]:
     return (obj.get("metadata") or {}).get("annotations") or {}
 
 
-def _default(classes: Sequence[Object], *annotations: str) -> str:
-    """The name of the newest of those that are marked; "" if none is."""
-    marked = [c for c in classes if any(_annotations(c).get(a) == "true" for a in annotations)]
-    marked.sort(key=lambda c: str(c["metadata"]["name"]))
-    marked.sort(key=lambda c: str(c["metadata"].get("creationTimestamp", "")), reverse=True)
-    return str(marked[0]["metadata"]["name"]) if marked else ""
-
-
 def default_storage_class(classes: ListClasses) -> Plugin:
     """A claim that says nothing about its class gets the default one; "" says: none."""
 
     async def admit(review: Review) -> None:
         claim = review.creates("persistentvolumeclaims")
-        if claim is None or STORAGE_CLASS_BETA in _annotations(claim):
+        if claim is None or not default_classes.lacks_storage_class(claim):
             return
-        spec = claim.setdefault("spec", {})
-        if spec.get("storageClassName") is None:
-            name = _default(classes(), STORAGE_DEFAULT, STORAGE_DEFAULT_BETA)
-            if name:
-                spec["storageClassName"] = name
+        if name := default_classes.newest(classes(), default_classes.STORAGE):
+            claim.setdefault("spec", {})["storageClassName"] = name
 
     return admit
 
@@ -55,7 +40,7 @@ def default_ingress_class(classes: ListClasses) -> Plugin:
             return
         spec = ingress.setdefault("spec", {})
         if spec.get("ingressClassName") is None:
-            name = _default(classes(), INGRESS_DEFAULT)
+            name = default_classes.newest(classes(), default_classes.INGRESS)
             if name:
                 spec["ingressClassName"] = name
 

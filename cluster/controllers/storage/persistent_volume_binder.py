@@ -11,7 +11,7 @@ import copy
 from collections.abc import Sequence
 
 from cluster.controllers.framework import Context, Controller, Result, Watch
-from cluster.machinery import meta
+from cluster.machinery import default_classes, meta
 from cluster.machinery import volume_matching as matching
 from cluster.machinery.meta import Object
 
@@ -115,6 +115,9 @@ class PersistentVolumeBinder(Controller):
             self.events.event(claim, "Normal", "WaitForFirstConsumer", message)
         elif volume is not None:
             await self._bind(claim, volume)
+        elif default := self._default_class(claim):
+            spec = {**claim["spec"], "storageClassName": default}
+            await self.client.update(CLAIMS, {**claim, "spec": spec})
         elif storage_class is not None:
             await self._ask_provisioner(claim, storage_class["provisioner"])
         elif name:
@@ -123,6 +126,12 @@ class PersistentVolumeBinder(Controller):
         else:
             message = "no persistent volumes available for this claim and no storage class is set"
             self.events.event(claim, "Normal", "FailedBinding", message)
+
+    def _default_class(self, claim: Object) -> str:
+        """Return the class for a claim that was created before there was a default, or ""."""
+        if not default_classes.lacks_storage_class(claim):
+            return ""
+        return default_classes.newest(self._classes.list(), default_classes.STORAGE)
 
     async def _ask_provisioner(self, claim: Object, provisioner: str) -> None:
         if provisioner == "kubernetes.io/no-provisioner":

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.machinery import meta
+from cluster.machinery import default_classes, meta
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
@@ -65,16 +65,9 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
         metadata.immutable(new, old, name, errors)
 
 
-_DEFAULT_CLASS = (
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
-)
-
-
 def row(obj: meta.Object, now_s: float) -> Cells:
-    annotations = obj["metadata"].get("annotations") or {}
     name = obj["metadata"]["name"]
-    if any(annotations.get(key) == "true" for key in _DEFAULT_CLASS):
+    if default_classes.is_default(obj, default_classes.STORAGE):
         name += " (default)"
     return [
         name,

@@ -141,3 +141,23 @@ def test_a_volume_attributes_class_stays_while_a_claim_names_it(control_plane):
         await plane.gone(kind, "fast", "")
 
     control_plane(test)
+
+
+def test_a_claim_without_a_class_gets_a_default_class_that_is_created_later(control_plane):
+    async def test(plane):
+        await plane.manager(use_service_account_credentials=True)
+        await plane.client.create(CLAIMS, make_claim("none"))
+        await plane.client.create(CLAIMS, make_claim("unset", storageClassName=None))
+        marker = {"storageclass.kubernetes.io/is-default-class": "true"}
+        head = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "a"}
+        late = {**head, "metadata": {"name": "late", "annotations": marker}}
+        await plane.client.create("storageclasses.storage.k8s.io", late)
+
+        async def assigned():
+            claims = await plane.items(CLAIMS)
+            classes = {c["metadata"]["name"]: c["spec"].get("storageClassName") for c in claims}
+            return classes if classes["unset"] else None
+
+        assert await plane.until(assigned) == {"none": "", "unset": "late"}
+
+    control_plane(test)
