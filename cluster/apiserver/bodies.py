@@ -63,11 +63,12 @@ def read(request: Request, api_version: str, kind: str, form: Kind | None = None
     doubles = duplicates(request, media_type, obj)
     require_kind(obj, api_version, kind)
     try:
-        return conform(request, obj, doubles, form)
+        deduplicate_owners(request, conform(request, obj, doubles, form))
     except Unfit as error:
         version = meta.group_version(api_version)[1]
         text = f'{kind} in version "{version}" cannot be handled as a {kind}: {error}'
         raise status.bad_request(text) from error
+    return obj
 
 
 def decode(body: bytes, media_type: str, kind: str) -> Object:
@@ -112,13 +113,16 @@ def conform(
     doubles: list[str],
     form: Kind | None = None,
     parts: frozenset[str] | None = None,
+    *,
+    applied: bool = False,
 ) -> Object:
-    """As `checked`, with defaults filled in. `parts`: the fields that may be other than they were
-    stored, where that is known; only those are looked at. Raises Unfit.
+    """Check and prune an object as `checked` does, and fill in defaults. Raises Unfit.
+
+    If `parts` is given, only these top-level fields can differ from the stored object.
     """
     managers = _without_managers(obj)
     if parts is None or form is not None:
-        checked(request, obj, doubles, form).default(obj)
+        checked(request, obj, doubles, form).default(obj, applied=applied)
     else:
         _conform_parts(request, obj, doubles, parts)
     if managers is not None:
@@ -132,13 +136,42 @@ def _conform_parts(
     """What follows from several fields is still filled in for the whole object."""
     looked_at = {*parts, "kind", "apiVersion"}
     part = {name: value for name, value in obj.items() if name in looked_at}
-    omitempty.drop(part, checked(request, part, doubles).merge_type)
+    omitempty.drop(part, checked(request, part, doubles).merge_type, looked_at)
     for name in looked_at:
         if name in part:
             obj[name] = part[name]
         else:
             obj.pop(name, None)
     defaulting.apply(obj)
+
+
+def deduplicate_owners(request: Request, obj: Object, when: str = "") -> None:
+    """Remove repeated owner references in place, with a warning."""
+    owners = (obj.get("metadata") or {}).get("ownerReferences") or ()
+    if len(owners) < 2:
+        return
+    unique: dict[frozenset[tuple[str, Any]], Object] = {}
+    uids = [o.get("uid", "") for o in owners if unique.setdefault(frozenset(o.items()), o) is not o]
+    if uids:
+        obj["metadata"]["ownerReferences"] = list(unique.values())
+        text = (
+            f".metadata.ownerReferences contains duplicate entries{when}; API server dedups owner "
+            "references in 1.20+, and may reject such requests as early as 1.24; please fix your "
+            f"requests; duplicate UID(s) observed: {', '.join(uids[:MAX_WARNINGS])}"
+        )
+        if text not in request.warnings:
+            request.warnings.append(text)
+
+
+def require_name(obj: Object, name: str) -> None:
+    """Raise 400 unless the object has the name that the URL has."""
+    given = obj["metadata"].get("name")
+    if not given:
+        text = f"({name} based on URL) was undeterminable: name must be provided"
+        raise status.bad_request(f"the name of the object {text}")
+    if given != name:
+        text = f"({given}) does not match the name on the URL ({name})"
+        raise status.bad_request(f"the name of the object {text}")
 
 
 def _without_managers(obj: Object) -> Any:

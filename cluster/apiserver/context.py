@@ -135,6 +135,8 @@ class Call:
     async def admit(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run the mutating phase of admission over a write."""
         await self.context.admission.mutate(self._review(operation, new, old))
+        if new is not None:
+            bodies.deduplicate_owners(self.request, new, " after mutating admission happens")
 
     async def connect(self, options: Object) -> None:
         """Both phases for a connection that is to be made; nothing is stored."""

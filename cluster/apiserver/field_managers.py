@@ -9,9 +9,6 @@ from cluster.machinery import apply, meta, status
 from cluster.machinery.apply import Writer
 
 MAX_NAME_CHARS = 128
-_STATUS = frozenset({"status"})
-_SPEC = frozenset({"spec"})
-_NOTHING: frozenset[str] = frozenset()
 
 
 def name_of(request: Request) -> str:
@@ -38,32 +35,21 @@ def refused(reason: str, message: str, field: str) -> status.ApiError:
 
 
 def writer(call: Call) -> Writer:
-    """The writer of a call, and which parts of the object its path lets it write."""
-    subresource = call.target.subresource
-    ignored, parts, metadata = _NOTHING, None, None
-    if subresource == "status":
-        parts, metadata = _STATUS, frozenset({"annotations", "finalizers"})
-    elif subresource == "approval":
-        parts, metadata = _STATUS, _NOTHING
-    elif subresource:
-        parts, metadata = _SPEC, _NOTHING
-    elif call.registry.strategy.has_status:
-        ignored = _STATUS
+    """Return the writer of a call, with the fields that its subresource lets it own."""
+    subresource, strategy = call.target.subresource, call.registry.strategy
     return Writer(
         name_of(call.request),
         call.resource.api_version,
         meta.format_time(call.context.seams.clock.wall()),
         subresource,
-        ignored,
-        parts,
-        metadata,
+        strategy.unowned(subresource),
     )
 
 
 def track(call: Call, new: Object, old: Object | None) -> None:
     """Give a new object (`old` is None) or a changed one its managedFields, in place.
 
-    Lists whose items have no keys cannot be tracked; whether they may be is for validation to say.
+    Lists whose items have no keys cannot be tracked; validation decides whether they are allowed.
     """
     try:
         entries = apply.tracked(old, new, writer(call), call.served.versions)

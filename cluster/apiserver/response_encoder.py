@@ -84,6 +84,8 @@ class ResponseEncoder:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:
             return self._list(self._partial_list(page.entries, list_meta), "items")
+        if resources.for_kind(self.resource.api_version, self.resource.kind) is None:
+            list_meta.setdefault("continue", "")  # Upstream's lists of custom resources have it.
         return self._items([e.data for e in page.entries], list_meta)
 
     def _list(self, obj: dict[str, Any], field: str) -> Response:

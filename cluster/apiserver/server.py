@@ -234,7 +234,8 @@ class ApiServer:
             plugins.of("ResourceQuota").get("limitedResources") or (),
             QuotaDevices(caches),
         )
-        env = Environment(store, seams, self._feed, self._allocator, leases, guard, quotas)
+        gates = settings.feature_gates or {}
+        env = Environment(store, seams, self._feed, self._allocator, leases, guard, quotas, gates)
         self._catalogue = Catalogue()
         self._served = self._catalogue.served
         for resource in builtin:

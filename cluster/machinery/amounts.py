@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 
 from cluster.machinery import quantity, schema
@@ -26,6 +26,8 @@ class _Struct:
     single: tuple[str, ...] = ()
     many: tuple[str, ...] = ()
     below: tuple[tuple[str, str, _Struct], ...] = ()
+    rounds: bool = False
+    """Whether its maps are resource lists, which upstream rounds up to thousandths."""
 
 
 @cache
@@ -41,6 +43,7 @@ def _struct(type_name: str, scalar: str = schema.QUANTITY) -> _Struct:
             for name, field in having.items()
             if name not in amounts
         ),
+        rounds=scalar == schema.QUANTITY and type_name.startswith("k8s.io.api.core."),
     )
 
 
@@ -76,7 +79,7 @@ def _rewrite(obj: Object, struct: _Struct, by: Callable[[Any], Any]) -> None:
         if name in obj:
             amounts = obj[name]
             for key in _places(amounts):
-                amounts[key] = by(amounts[key])
+                amounts[key] = by(_rounded(amounts[key]) if struct.rounds else amounts[key])
     for name, container, inner in struct.below:
         if name in obj:
             value = obj[name]
@@ -85,6 +88,12 @@ def _rewrite(obj: Object, struct: _Struct, by: Callable[[Any], Any]) -> None:
                 continue
             for item in value if container == "[]" else value.values():
                 _rewrite(item, inner, by)
+
+
+@lru_cache(maxsize=4096)
+def _rounded(amount: str | int | float) -> str | int | float:
+    nano = quantity.milli(amount) * 10**6
+    return amount if nano == quantity.parse(amount) else quantity.format(nano)
 
 
 def respell(old: Object, new: Object, type_name: str) -> None:

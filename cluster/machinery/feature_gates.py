@@ -144,8 +144,8 @@ _ADMISSION_PLUGINS = {
     "PodTopologyLabelsAdmission": "PodTopologyLabels",
 }
 """Gates that are honoured by disabling an admission plugin."""
-_ALWAYS_ON = frozenset({"MaxUnavailableStatefulSet"})
-"""Features that are off by default upstream, and always available here."""
+_SWITCHABLE = frozenset({"MaxUnavailableStatefulSet"})
+"""Gates that `gated_fields` honours with either value."""
 _MAX_NAMED = 8
 
 
@@ -178,7 +178,7 @@ def check(gates: Mapping[str, bool], *, whole_cluster: bool) -> list[str]:
         if scope == "locked":
             text = f"cannot set feature gate {setting}: Kubernetes 1.36 has locked the gate"
             raise ValueError(f"{text}; remove the setting")
-        if name in _ADMISSION_PLUGINS or name in _ALWAYS_ON:
+        if name in _ADMISSION_PLUGINS or name in _SWITCHABLE:
             continue
         if scope == "internal":
             warnings.append(f"ignoring feature gate {setting}: it tunes upstream's implementation")

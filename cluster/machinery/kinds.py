@@ -37,9 +37,12 @@ class Kind(Protocol):
         """
         ...
 
-    def default(self, obj: Object) -> None:
-        """Leave out what is empty and fill in defaults, after `prune` and not before a merge: there
-        an empty list says something.
+    def default(self, obj: Object, *, applied: bool = False) -> None:
+        """Drop empty fields and fill in defaults. Call it after `prune`, and not before a merge,
+        where an empty list has a meaning.
+
+        `applied`: the object is the result of an apply. A custom resource then keeps its nulls, so
+        that validation rejects them as upstream does.
         """
         ...
 
@@ -67,7 +70,7 @@ class TableKind:
         if obj.get("metadata") is None:
             obj["metadata"] = {}
 
-    def default(self, obj: Object) -> None:
+    def default(self, obj: Object, *, applied: bool = False) -> None:
         omitempty.drop(obj, self.merge_type)
         defaulting.apply(obj)
 

@@ -1,97 +1,108 @@
-"""Leaves out empty fields, as Go's `omitempty` does: those that are zero and no pointers.
+"""Gives an object the form that it has after a round trip through upstream's Go structs.
 
-Every object of upstream goes through a Go struct whose fields are `omitempty`, so `labels: {}`,
-`env: []`, `hostNetwork: false` and `value: ""` are neither stored nor a change, whoever sends them.
-Required fields, pointers and whole structs stay. Required scalars that were not sent are stored as
-zero: who reads a condition finds its type, though it may be "".
+Empty fields with `omitempty` are dropped, so `labels: {}`, `hostNetwork: false` and `value: ""` are
+neither stored nor a change. Fields that Go always serializes are added with their zero values, so
+that a JSON patch finds `metadata` in every pod template. Timestamps are converted to UTC. The one
+difference is that fields which Go serializes as null stay absent.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Container
+from dataclasses import dataclass
 from functools import cache
 from typing import Any
 
-from cluster.machinery import schema
+from cluster.machinery import meta, schema
 
 _PLAIN = frozenset(
     {"string", "string:byte", "boolean", "integer:int32", "integer:int64", "number:double"}
 )
-_UNSAID = {
-    "k8s.io.api.core.v1.HTTPHeader": {"value"},
-    "k8s.io.api.core.v1.Sysctl": {"value"},
-    "k8s.io.api.core.v1.ISCSIVolumeSource": {"lun"},
-    "k8s.io.api.core.v1.SleepAction": {"seconds"},
+_NOT_FILLED = {
+    "k8s.io.api.core.v1.HTTPHeader": "value",
+    "k8s.io.api.core.v1.Sysctl": "value",
+    "k8s.io.api.core.v1.ISCSIVolumeSource": "lun",
+    "k8s.io.api.core.v1.ResourceFieldSelector": "divisor",
 }
-"""May be zero in pod templates that are stored without them: filling them in would be a change of
-the template, and start its pods anew."""
+"""Stored pod templates lack these fields. During a rolling upgrade, the controllers of an earlier
+release would take an added zero for a new template, and replace all pods."""
 _ZEROS: dict[str, Any] = {
-    "string": "", "string:byte": "", "boolean": False, "integer:int32": 0, "integer:int64": 0
+    "string": "", "boolean": False, "integer:int32": 0, "integer:int64": 0,
+    schema.QUANTITY: "0", schema.INT_OR_STRING: 0,
 }  # fmt: skip
+_TIME_LENGTHS = {schema.TIME: 20, schema.MICRO_TIME: 27}
 
 
 @dataclass(slots=True)
 class _Struct:
-    """`omitted`: fields that are left out when they are empty; `zeros`: those that must be there;
-    `below`: those with structs, each with "[]", "{}" or "" and the type of the struct.
-    """
-
     omitted: frozenset[str]
+    """The fields that are dropped if they are empty."""
     zeros: dict[str, Any]
-    below: dict[str, tuple[str, str]] = field(default_factory=dict)
+    """The fields that are added if they are missing."""
+    below: dict[str, tuple[str, str]]
+    """The container ("[]", "{}" or "") and the type name of each field that holds structs."""
+    times: tuple[tuple[str, int], ...]
+    """The timestamp fields, with the length of their canonical text."""
 
 
 @cache
 def _struct(type_name: str) -> _Struct:
     definition = schema.definition(type_name)
-    kept = {*definition.written, *schema.pointers(type_name)}
-    made = _Struct(
+    fields = definition.fields
+    # Upstream shows an empty list that is nullable as null. We keep those that clients rely on.
+    lists = (n for n in definition.nullable if definition.gvks or n in definition.required)
+    kept = {*definition.written, *lists, *schema.pointers(type_name)}
+    return _Struct(
         frozenset(
             name
-            for name, entry in definition.fields.items()
+            for name, entry in fields.items()
             if name not in kept and (entry.is_list or entry.is_map or entry.type in _PLAIN)
         ),
-        _required_zeros(definition),
+        {n: zero for n, zero in zeros(type_name).items() if n != _NOT_FILLED.get(type_name)},
+        {
+            name: (entry.type.removesuffix(entry.element), entry.element)
+            for name, entry in fields.items()
+            if (inner := schema.find(entry.element)) is not None and not inner.scalar
+        },
+        tuple((n, size) for n, f in fields.items() if (size := _TIME_LENGTHS.get(f.element))),
     )
-    for name, entry in definition.fields.items():
-        inner = schema.find(entry.element)
-        if inner is not None and not inner.scalar:
-            made.below[name] = (entry.type[:2] if entry.is_list or entry.is_map else "", inner.name)
-    return made
 
 
-def _required_zeros(definition: schema.Definition) -> dict[str, Any]:
-    found = {name: definition.fields[name].type for name in definition.written}
-    left = schema.pointers(definition.name) | _UNSAID.get(definition.name, set())
-    return {n: _ZEROS[type_] for n, type_ in found.items() if type_ in _ZEROS and n not in left}
+def zeros(type_name: str) -> dict[str, Any]:
+    """Return the zero values of the fields that Go always serializes; a struct is `{}`."""
+    definition = schema.definition(type_name)
+    return {name: _ZEROS.get(definition.fields[name].type, {}) for name in definition.written}
 
 
 def zero_status(obj: dict[str, Any]) -> dict[str, Any]:
-    """The status that a new object of this kind has in Go: numbers that must be there are 0."""
-    return dict(_status_zeros(obj.get("apiVersion", ""), obj.get("kind", "")))
+    """Return the status that a new object of this kind has in Go."""
+    status: dict[str, Any] = {}
+    type_name = schema.type_for(obj.get("apiVersion", ""), obj.get("kind", ""))
+    if type_name is not None and "status" in _struct(type_name).below:
+        drop(status, _struct(type_name).below["status"][1])
+    return status
 
 
-@cache
-def _status_zeros(api_version: str, kind: str) -> dict[str, Any]:
-    type_name = schema.type_for(api_version, kind)
-    field = schema.definition(type_name).fields.get("status") if type_name else None
-    if field is None or schema.find(field.type) is None:
-        return {}
-    return _required_zeros(schema.definition(field.type))
+def drop(obj: dict[str, Any], type_name: str, only: Container[str] | None = None) -> None:
+    """Normalize an object in place. Its types must have been checked.
 
-
-def drop(obj: dict[str, Any], type_name: str) -> None:
-    """Drop what is empty and fill in what must be there: in place, for an object that its schema
-    has been checked against."""
+    If `obj` is a part of an object, `only` names the fields that belong to the part.
+    """
     struct = _struct(type_name)
-    empty = [name for name, value in obj.items() if not value and name in struct.omitted]
-    for name in empty:
-        del obj[name]
-    if not struct.zeros.keys() <= obj.keys():
-        obj |= {name: zero for name, zero in struct.zeros.items() if name not in obj}
+    if not all(obj.values()):
+        for name in [name for name, value in obj.items() if not value and name in struct.omitted]:
+            del obj[name]
+    for name in struct.zeros:
+        if name not in obj and (only is None or name in only):
+            obj[name] = {} if name in struct.below else struct.zeros[name]
+    for name, length in struct.times:
+        if isinstance(found := obj.get(name), dict):
+            obj[name] = {key: _in_utc(text, length) for key, text in found.items()}
+        elif found and len(found) != length:
+            obj[name] = _in_utc(found, length)
     below = struct.below
     for name, value in obj.items():
-        if value is not None and name in below:
+        if name in below and value is not None:
             container, inner = below[name]
             if not container:
                 drop(value, inner)
@@ -99,3 +110,11 @@ def drop(obj: dict[str, Any], type_name: str) -> None:
             for item in value if container == "[]" else value.values():
                 if item is not None:
                     drop(item, inner)
+
+
+def _in_utc(text: str, length: int) -> str:
+    try:
+        seconds, micros = divmod(meta.parse_micros(text), 10**6)
+        return f"{meta.format_time(seconds)[:-1]}.{micros:06d}"[: length - 1] + "Z"
+    except (ValueError, OverflowError, TypeError):  # The year is out of range in UTC, or null.
+        return text

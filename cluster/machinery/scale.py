@@ -42,7 +42,7 @@ class ScalePaths:
             "kind": KIND,
             "apiVersion": API_VERSION,
             "metadata": {k: metadata[k] for k in _COPIED if k in metadata},
-            "spec": {"replicas": replicas},
+            "spec": {"replicas": replicas} if replicas else {},
             "status": status,
         }
 

@@ -73,13 +73,15 @@ class WireField:
 class Definition:
     """A type: its fields, or `scalar` for types that are one JSON value ("any": whatever).
 
-    `written`: fields that Go writes even if they are empty, the required ones among them.
+    If they are unset, Go serializes the `written` fields as zero values and the `nullable` fields
+    as null.
     """
 
     name: str
     fields: Mapping[str, Field]
     required: tuple[str, ...]
     written: tuple[str, ...]
+    nullable: tuple[str, ...]
     map_type: str
     scalar: str
     wire_only: Mapping[str, WireField]
@@ -151,7 +153,8 @@ def definition(type_name: str) -> Definition:
         name=type_name,
         fields={name: _field(field) for name, field in row.get("fields", {}).items()},
         required=tuple(row.get("required", ())),
-        written=(*row.get("required", ()), *row.get("written", ())),
+        written=tuple(row.get("written", ())),
+        nullable=tuple(row.get("nullable", ())),
         map_type=row.get("map_type", ""),
         scalar=row.get("scalar", ""),
         wire_only={n: WireField(*f) for n, f in row.get("wire_only", {}).items()},

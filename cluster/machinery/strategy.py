@@ -16,6 +16,8 @@ from cluster.machinery.validation.field import Object
 
 ALWAYS_SELECTABLE = ("metadata.name", "metadata.namespace")
 CLIENTS_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
+SPEC_AND_METADATA = frozenset({"spec", "metadata"})
+_STATUS = frozenset({"status"})
 
 
 class Strategy:
@@ -26,9 +28,13 @@ class Strategy:
     has_status = False
     kept_by_status: tuple[str, ...] = ()
     """The parts of metadata that a write to `/status` leaves alone."""
+    unowned_by_status = frozenset({"spec"})
+    """The fields that a writer of `/status` never owns in managedFields."""
     counts_generation = False
     returns_deleted = False
     """Whether a finished deletion is answered with the object instead of a Status."""
+    is_graceful = False
+    """Whether every deletion sets `deletionTimestamp`, even one that removes the object at once."""
     orphans = False
     """Whether a deletion that says nothing of what belongs to the object leaves that alone."""
     creates_on_update = False
@@ -43,6 +49,12 @@ class Strategy:
     def fields(self, obj: Object) -> dict[str, str]:
         """The selectable fields as text."""
         return {path: field_text(obj, path) for path in self.selectable}
+
+    def unowned(self, subresource: str) -> frozenset[str]:
+        """Return the fields that a writer of this subresource never owns in managedFields."""
+        if subresource == "status":
+            return self.unowned_by_status
+        return _STATUS if self.has_status and not subresource else frozenset()
 
     def prepare_create(self, obj: Object) -> None:
         """Make a client's object one that may be stored."""
@@ -59,7 +71,7 @@ class Strategy:
         """A write to the resource itself leaves the status alone."""
         if self.has_status:
             keep(new, old, "status")
-        if self.counts_generation and self.observed(new) != self.observed(old):
+        if self.counts_generation and self.is_changed(self.observed(new), self.observed(old)):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def prepare_status(self, new: Object, old: Object) -> None:
@@ -99,6 +111,10 @@ class Strategy:
     def observed(self, obj: Object) -> Any:
         """The part whose changes generation counts."""
         return obj.get("spec")
+
+    def is_changed(self, new: Any, old: Any) -> bool:
+        """Compare two observed parts."""
+        return bool(new != old)
 
     def grace_s(self, obj: Object, asked_s: int | None) -> int:
         """Seconds of grace for a deletion; most resources know none."""
@@ -148,7 +164,6 @@ def keep_system_metadata(new: Object, old: Object) -> None:
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
         "generation",
-        "generateName",
     ):
         keep(new["metadata"], old["metadata"], name)
 
@@ -199,6 +214,7 @@ class SpecAndStatus(Strategy):
 
 class ConfigStrategy(SpecAndStatus):
     kept_by_status = CLIENTS_METADATA
+    unowned_by_status = SPEC_AND_METADATA
 
 
 def versioned(strategy: Strategy) -> Strategy:

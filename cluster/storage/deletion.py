@@ -26,7 +26,8 @@ def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float)
     _set_propagation(metadata, _propagation(metadata, strategy, options))
     grace_s = strategy.grace_s(obj, options.grace_s)
     held = any(True for _ in strategy.holders(obj))
-    if grace_s == 0 and not held:
+    removes = grace_s == 0 and not held
+    if removes and not strategy.is_graceful:
         return "remove"
     _mark(obj, grace_s, now_s)
     strategy.mark_terminating(obj)
@@ -34,7 +35,7 @@ def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float)
     changed = before != after or finalizers != (metadata.get("finalizers") or [])
     if before[0] is None and "generation" in metadata:
         metadata["generation"] += 1
-    return "update" if changed else "keep"
+    return "remove" if removes else "update" if changed else "keep"
 
 
 def _mark(obj: Object, grace_s: int, now_s: float) -> None:

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import NamedTuple, cast
 
 from actors.seams import Seams
-from cluster.machinery import apply, equality, keys, status
+from cluster.machinery import apply, equality, gated_fields, keys, resources, status
+from cluster.machinery.codec import json_codec
 from cluster.machinery.fencing import Fence
 from cluster.machinery.resources import Resource
 from cluster.machinery.status import ApiError
@@ -96,7 +97,7 @@ async def _of_copy(change: Change, old: Object) -> Object:
 
 
 def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
-    if new == old:  # A different order of keys is not a change.
+    if json_codec.same(new, old):  # A different order of keys is not a change.
         return encoding.encode(old)
     return encoding.encode_bounded(new, previous_bytes)
 
@@ -112,6 +113,7 @@ class Environment:
     leases: SharedLeases
     guard: Guard
     quotas: Quotas
+    feature_gates: Mapping[str, bool] = field(default_factory=dict)
 
     @cached_property
     def conflicts(self) -> BindingConflicts:
@@ -134,6 +136,8 @@ class Registry:
         self._env, self.form = env, form or cache.form
         self._store = env.store
         self._prefix = keys.prefix(resource)
+        is_built_in = resources.for_kind(resource.api_version, resource.kind) is not None
+        self._gated = gated_fields.disabled(resource.kind, env.feature_gates) if is_built_in else []
 
     def fenced(self, fence: Fence) -> Registry:
         """The same for a leader's writes: each is refused once the leader's term is over."""
@@ -218,7 +222,7 @@ class Registry:
         raise AssertionError("unreachable")
 
     async def _create(self, obj: Object, dry_run: bool, validate: Validator) -> Written:
-        await offload.compute(self.strategy.prepare_create, obj)
+        await offload.compute(self._prepare_create, obj)
         name = obj["metadata"].get("name", "")
         pristine = obj
         for attempt in range(WRITE_ATTEMPTS):
@@ -229,6 +233,10 @@ class Registry:
             )
             checks = await self._env.guard.check(self.resource, obj, fresh=attempt > 0)
             await self._assign(obj, None, attempt)
+            if self.strategy.assigns:  # Upstream allocates before it validates.
+                self._refuse_invalid(
+                    name, self._env.allocator.out_of_range(self.strategy.claims(obj))
+                )
             created = partial(self.strategy.validate_create, obj)
             self._refuse_invalid(name, await offload.evaluate(created))
             if attempt == 0:
@@ -237,6 +245,10 @@ class Registry:
             if written is not None:
                 return written
         raise status.conflict(self.resource, name)
+
+    def _prepare_create(self, obj: Object) -> None:
+        gated_fields.drop(obj, None, self._gated)
+        self.strategy.prepare_create(obj)
 
     async def _try_create(
         self, obj: Object, pristine: Object, checks: list[Compare], dry_run: bool
@@ -291,10 +303,10 @@ class Registry:
         responses: Sequence[Result],
     ) -> None:
         """Raise if a value is taken that the client itself chose."""
-        for (claim, field), response in zip(wanted.items(), responses, strict=True):
+        for (claim, path), response in zip(wanted.items(), responses, strict=True):
             assert isinstance(response, RangeResult)
             if response.kvs and claim in asked:
-                self._refuse_invalid(name, [claiming.taken_cause(claim, field)])
+                self._refuse_invalid(name, [claiming.taken_cause(claim, path)])
 
     async def _assign(self, new: Object, old: Object | None, attempt: int) -> None:
         """Fill in claimed values; after the first collisions only values that are free now."""
@@ -417,6 +429,7 @@ class Registry:
         equality.align(old, new)
         self._check_identity(new, old)
         keep_system_metadata(new, old)
+        gated_fields.drop(new, old, self._gated)
         self.strategy.prepare(new, old, subresource)
         self.strategy.stamp(new, old, now_s)
 

@@ -37,7 +37,7 @@ def check(find_labels: FindLabels) -> Plugin:
             return
         errors = ErrorList()
         for at in asked:
-            where = f"{'.'.join(path)}.requests[{at}].exactly.adminAccess"
+            where = f"spec.devices.requests[{at}].adminAccess"
             text = f"admin access to devices requires the `{LABEL}: true` label on the containing"
             errors.forbidden(where, f"{text} namespace")
         raise status.invalid(review.resource.group_kind, review.name, errors)

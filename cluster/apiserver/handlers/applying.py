@@ -11,11 +11,12 @@ from cluster.apiserver.handlers.writing import place
 from cluster.apiserver.negotiation import YAML
 from cluster.http.messages import Request, Response
 from cluster.machinery import apply, equality, status
-from cluster.machinery.apply import ApplyConflict, Writer
+from cluster.machinery.apply import ApplyConflict, Versions, Writer
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest
+from cluster.machinery.kinds import Kind
 from cluster.machinery.status import ApiError
-from cluster.storage import offload
+from cluster.storage import encoding, offload
 from cluster.storage.registry import Written
 
 APPLY_YAML = "application/apply-patch+yaml"
@@ -51,7 +52,7 @@ async def _update(call: Call, config: Object, writer: Writer) -> Written:
         # Otherwise fields that an older version stored would conflict with themselves.
         await offload.compute(equality.settle, live)
         merged = await offload.compute(onto, call, live, config, writer)
-        new = await offload.compute(bodies.conform, call.request, merged, [], call.served.form)
+        new = await offload.compute(_conformed, call, merged)
         await call.admit("update", new, live)
         return new
 
@@ -60,14 +61,19 @@ async def _update(call: Call, config: Object, writer: Writer) -> Written:
 
 async def _create(call: Call, config: Object, writer: Writer) -> Written:
     metadata = config["metadata"]
+    bodies.require_name(config, call.target.name)
     if metadata.get("uid") or metadata.get("resourceVersion"):
         what = "uid" if metadata.get("uid") else "resourceVersion"
         text = f"{what} mismatch: the provided object specified {what} {metadata[what]}, and no "
         raise status.conflict(call.resource, call.target.name, text + "existing object was found")
     new = await offload.compute(onto, call, None, config, writer)
-    obj = await offload.compute(bodies.conform, call.request, new, [], call.served.form)
+    obj = await offload.compute(_conformed, call, new)
     await call.admit("create", obj, None)
     return await call.registry.create(obj, dry_run=call.dry_run, validate=call.validator("create"))
+
+
+def _conformed(call: Call, merged: Object) -> Object:
+    return bodies.conform(call.request, merged, [], call.served.form, applied=True)
 
 
 def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Object:
@@ -76,7 +82,8 @@ def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Obj
     What client-side apply set, kubectl may take over when it comes the server's way, and its
     annotation is kept up to date, so that kubectl can go back.
     """
-    new = _merged(call, live, config, writer)
+    # The result shares parts with the configuration, and defaults must not leak into a retry.
+    new = _merged(call, live, encoding.copied(config), writer)
     annotations = new["metadata"].get("annotations") or {}
     if writer.manager == KUBECTL and LAST_APPLIED in annotations:
         annotations = {k: v for k, v in annotations.items() if k != LAST_APPLIED}
@@ -144,33 +151,30 @@ def read(call: Call) -> Object:
                 f"incorrect {field} specified in apply patch. Specified patch {field}: "
                 f"{config.get(field, '')}, expected: {expected}"
             )
-    metadata = config.setdefault("metadata", {})
+    if config.get("metadata") is None:
+        config["metadata"] = {}
+    metadata = config["metadata"]
     if not isinstance(metadata, dict):
         raise status.bad_request("metadata must be an object")
     if metadata.get("managedFields") is not None:
         raise status.bad_request("metadata.managedFields must be nil")
-    _require_fields(call, config)
+    require_declared(call, config, call.served.form, call.served.versions)
     place(call, config)
-    if metadata.setdefault("name", name) != name:
-        raise status.bad_request(
-            f"the name of the object ({metadata['name']}) does not match the name on the URL "
-            f"({name})"
-        )
+    if "name" in metadata:
+        bodies.require_name(config, name)
     return config
 
 
-def _require_fields(call: Call, config: Object) -> None:
-    """400 for values of wrong types and, whatever the client wants, for fields that are unknown."""
+def require_declared(call: Call, config: Object, form: Kind | None, versions: Versions) -> None:
+    """Raise 400 for values of the wrong type and for unknown fields, in every validation mode."""
     try:
-        form = bodies.typed(config, call.served.form)
-        unknown = form.unknown_fields(config)
+        unknown = bodies.typed(config, form).unknown_fields(config)
         if unknown:
-            kind = call.served.versions.type_of(call.resource.api_version, call.resource.kind)
+            kind = versions.type_of(config["apiVersion"], config["kind"])
             assert kind is not None
             raise ValueError(apply.undeclared(unknown, config, kind))
     except (bodies.Unfit, ValueError) as error:
         raise _untyped(call, error) from error
-    form.prune(config, known=True)
 
 
 def _refuse_doubles(request: Request, config: Object) -> None:

@@ -13,17 +13,18 @@ from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.apiserver.handlers.applying import APPLY_YAML, apply_patch
 from cluster.http.messages import Request, Response
-from cluster.machinery import schema, status, strict
+from cluster.machinery import equality, schema, status, strict
 from cluster.machinery.codec import json_codec, yaml_codec
-from cluster.machinery.errors import BadRequest
+from cluster.machinery.errors import BadRequest, PatchError
 from cluster.machinery.kinds import Kind
-from cluster.machinery.patch import json_patch, merge_patch, strategic
+from cluster.machinery.patch import copied, json_patch, merge_patch, strategic
 from cluster.storage import offload
 
 JSON_PATCH = "application/json-patch+json"
 MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
 SUPPORTED = (JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, APPLY_YAML)
+FOR_CUSTOM_RESOURCES = (JSON_PATCH, MERGE_PATCH, APPLY_YAML)
 
 _WRONG_TYPE = re.compile(r"json: cannot unmarshal (\w+).* of type (\S+)")
 _GO_KINDS = {"object": "map", "array": "slice", "number": "int64"}
@@ -52,7 +53,12 @@ async def patch(call: Call) -> Response:
     )
 
     def patched(old: Object) -> Object:
-        new = asked.apply(_patchable(call.request, old))
+        try:
+            new = asked.apply(_patchable(call.request, old))
+        except PatchError:  # An earlier release may have stored the object without empty structs.
+            settled = copied(old)
+            equality.settle(settled)
+            new = asked.apply(_patchable(call.request, settled))
         new = conform(call.request, new, old, asked, call.served.form)
         field_managers.track(call, new, old)
         return new
@@ -103,7 +109,7 @@ def parse(request: Request, api_version: str, kind: str) -> Patch:
         return Patch(lambda old: _object(merge_patch.apply(old, document)), parts, doubles)
     type_name = schema.type_for(api_version, kind)
     if type_name is None:
-        raise status.unsupported_media_type((JSON_PATCH, MERGE_PATCH, APPLY_YAML))
+        raise status.unsupported_media_type(FOR_CUSTOM_RESOURCES)
     return Patch(lambda old: strategic.apply(old, document, type_name), parts, doubles)
 
 
@@ -141,25 +147,23 @@ def conform(
     asked: Patch,
     form: Kind | None = None,
 ) -> Object:
-    """The outcome of a patch, checked like a body; kind, names and uid must still be there."""
+    """Check the result of a patch like a request body. It must keep its kind and name."""
     bodies.require_kind(new, old["apiVersion"], old["kind"])
-    metadata = new.get("metadata")
-    if not isinstance(metadata, dict):
-        raise status.bad_request("metadata must be an object")
-    for field in ("name", "namespace"):
-        if metadata.get(field) != old["metadata"].get(field):
-            shown = metadata.get(field)
-            raise status.bad_request(
-                f"the {field} of the object ({shown}) does not match the {field} on the URL "
-                f"({old['metadata'].get(field)})"
-            )
     warnings = list(request.warnings)
     try:
-        conformed = bodies.conform(request, new, list(asked.doubles), form, asked.parts)
+        bodies.conform(request, new, list(asked.doubles), form, asked.parts)
     except bodies.Unfit as error:
         raise _refused(request, str(error)) from error
     request.warnings[:] = list(dict.fromkeys([*warnings, *request.warnings]))
-    return conformed
+    bodies.require_name(new, old["metadata"]["name"])
+    namespace = old["metadata"].get("namespace")
+    if namespace is None:
+        new["metadata"].pop("namespace", None)
+    elif new["metadata"].setdefault("namespace", namespace) != namespace:
+        raise status.bad_request(
+            "the namespace of the provided object does not match the namespace sent on the request"
+        )
+    return new
 
 
 def _refused(request: Request, text: str) -> status.ApiError:

@@ -90,7 +90,8 @@ class Reviews:
             )
         asked = Asked(obj, user, target.namespace)
         obj["status"] = await self._reviews[target.resource_key](asked)
-        metadata.setdefault("creationTimestamp", meta.format_time(self._now_s()))
+        if resource.kind == "SelfSubjectReview":
+            metadata["creationTimestamp"] = meta.format_time(self._now_s())
         encoding = wanted(request.headers.get("accept", ""), tables=False).encoding
         return Response(201, await offload.compute(encodings.encode, obj, encoding), encoding)
 

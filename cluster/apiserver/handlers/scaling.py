@@ -11,11 +11,17 @@ from cluster.apiserver.context import Call
 from cluster.apiserver.handlers import applying, patching
 from cluster.http.messages import Response
 from cluster.machinery import printing, status
+from cluster.machinery.apply import BUILTIN, Writer, managers, sets
+from cluster.machinery.apply.manager import BEFORE_FIRST_APPLY
 from cluster.machinery.codec import json_codec
-from cluster.machinery.scale import API_VERSION, KIND
-from cluster.machinery.status import Cause
+from cluster.machinery.scale import API_VERSION, KIND, at
+from cluster.machinery.strategy import keep
+from cluster.machinery.validation.field import ErrorList
 from cluster.storage import encoding, offload
 from cluster.storage.registry import Validator
+
+_UNSET = -(2**31)
+"""The replicas of a custom resource that has none; a patch must replace this value."""
 
 
 async def get(call: Call) -> Response:
@@ -28,13 +34,17 @@ async def get(call: Call) -> Response:
 async def update(call: Call) -> Response:
     """PUT of a Scale: sets the replicas that are wanted."""
     wanted = await offload.compute(bodies.read, call.request, API_VERSION, KIND)
+    bodies.require_name(wanted, call.target.name)
     return await _write(call, lambda scale: wanted)
 
 
 async def patch(call: Call) -> Response:
     """PATCH of a Scale."""
-    if patching.media_type(call.request) == applying.APPLY_YAML:
+    media_type = patching.media_type(call.request)
+    if media_type == applying.APPLY_YAML:
         return await _apply(call)
+    if media_type == patching.STRATEGIC_PATCH and call.served.form is not None:
+        raise status.unsupported_media_type(patching.FOR_CUSTOM_RESOURCES)
     asked = await offload.compute(patching.parse, call.request, API_VERSION, KIND)
     return await _write(
         call, lambda scale: patching.conform(call.request, asked.apply(scale), scale, asked)
@@ -43,15 +53,15 @@ async def patch(call: Call) -> Response:
 
 async def _write(call: Call, wanted: Any) -> Response:
     async def change(obj: Object) -> Object:
-        scale = await offload.compute(wanted, call.served.scale.scale_of(obj, unset=0))
+        scale = await offload.compute(wanted, call.served.scale.scale_of(obj, unset=_UNSET))
         replicas = (scale.get("spec") or {}).get("replicas", 0)
-        if replicas < 0:
-            message = f"Invalid value: {replicas}: must be greater than or equal to 0"
-            cause = Cause("FieldValueInvalid", message, "spec.replicas")
-            raise status.invalid("Scale.autoscaling", call.target.name, [cause])
+        if replicas == _UNSET:
+            path = ".".join(call.served.scale.spec_replicas)
+            raise status.bad_request(f'the spec replicas field ".{path}" cannot be empty')
+        _refuse_negative(call, scale)
         old = await offload.compute(encoding.copied, obj)
         call.served.scale.set_replicas(obj, replicas)
-        await offload.compute(field_managers.track, call, obj, old)
+        await offload.compute(_track, call, obj, old)
         await call.admit("update", scale, call.served.scale.scale_of(old, unset=0))
         call.served.scale.set_replicas(obj, (scale.get("spec") or {}).get("replicas", 0))
         version = scale["metadata"].get("resourceVersion")
@@ -60,6 +70,35 @@ async def _write(call: Call, wanted: Any) -> Response:
         return obj
 
     return await _written(call, change)
+
+
+def _refuse_negative(call: Call, scale: Object) -> None:
+    errors = ErrorList()
+    errors.not_negative("spec.replicas", (scale.get("spec") or {}).get("replicas"))
+    if errors and call.served.form is None:  # A custom resource's own validation reports it.
+        raise status.invalid("Scale.autoscaling", call.target.name, errors)
+
+
+def _track(call: Call, new: Object, old: Object) -> None:
+    """Update managedFields as if the Scale, which omits 0 replicas, were the whole object."""
+    if _has_owner(call, old):
+        tracked = _as_scale(call, new)
+        field_managers.track(call, tracked, _as_scale(call, old))
+        keep(new["metadata"], tracked["metadata"], "managedFields")
+
+
+def _has_owner(call: Call, obj: Object) -> bool:
+    path = ("fieldsV1", *(f"f:{name}" for name in call.served.scale.spec_replicas))
+    return any(at(entry, path) is not None for entry in obj["metadata"].get("managedFields") or ())
+
+
+def _as_scale(call: Call, obj: Object) -> Object:
+    """Return a copy of the object without a replica count of 0."""
+    *parents, name = call.served.scale.spec_replicas
+    copy: Object = encoding.copied(obj)
+    if (at(copy, tuple(parents)) or {}).get(name) == 0:
+        del at(copy, tuple(parents))[name]
+    return copy
 
 
 async def _written(call: Call, change: Callable[[Object], Awaitable[Object]]) -> Response:
@@ -79,7 +118,7 @@ async def _apply(call: Call) -> Response:
     """Apply of a Scale: its replicas are those of the object, and so are their managers."""
     scale = await offload.compute(applying.document, call.request)
     bodies.require_kind(scale, API_VERSION, KIND)
-    await offload.compute(bodies.checked, call.request, scale, [])
+    await offload.compute(applying.require_declared, call, scale, None, BUILTIN)
     config: Object = {"apiVersion": call.resource.api_version, "kind": call.resource.kind}
     config |= {"metadata": {"name": call.target.name}}
     if "replicas" in (scale.get("spec") or {}):
@@ -87,13 +126,26 @@ async def _apply(call: Call) -> Response:
     writer = field_managers.writer(call)
 
     async def change(obj: Object) -> Object:
-        new = await offload.compute(applying.onto, call, obj, config, writer)
+        new = await offload.compute(_applied, call, obj, config, writer)
         scale = call.served.scale.scale_of(new, unset=0)
+        _refuse_negative(call, scale)
         await call.admit("update", scale, call.served.scale.scale_of(obj, unset=0))
         call.served.scale.set_replicas(new, (scale.get("spec") or {}).get("replicas", 0))
         return new
 
     return await _written(call, change)
+
+
+def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
+    """Apply a replica count. A count without an owner belongs to `before-first-apply`."""
+    live = _as_scale(call, obj)
+    if at(live, call.served.scale.spec_replicas) and not _has_owner(call, live):
+        fields = sets.from_paths(iter([tuple(f"f:{n}" for n in call.served.scale.spec_replicas)]))
+        earlier = managers.entry(
+            BEFORE_FIRST_APPLY, managers.UPDATE, writer.api_version, writer.time, fields, "scale"
+        )
+        live["metadata"].setdefault("managedFields", []).append(earlier)
+    return applying.onto(call, live, config, writer)
 
 
 def _validator(call: Call) -> Validator:

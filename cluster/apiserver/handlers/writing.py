@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.apiserver import field_managers
+from cluster.apiserver import bodies, field_managers
 from cluster.apiserver.bodies import Object
 from cluster.apiserver.context import Call
 from cluster.http.messages import Response
@@ -29,12 +29,7 @@ async def update(call: Call) -> Response:
     encoder = call.encoder()
     obj = await call.read_body()
     place(call, obj)
-    name = obj["metadata"].setdefault("name", call.target.name)
-    if name != call.target.name:
-        raise status.bad_request(
-            f"the name of the object ({name}) does not match the name on the URL "
-            f"({call.target.name})"
-        )
+    bodies.require_name(obj, call.target.name)
     try:
         written = await call.update(lambda old: replaced(call, obj, old), leaves_old=True)
     except ApiError as error:

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from functools import cache
+from typing import Any
 
-from cluster.machinery import conversion
+from cluster.machinery import conversion, omitempty
 from cluster.machinery import schema as tables
 from cluster.machinery.apply.schema import ANY, LEAF, ListType, MapType, Object, Type
-
-_KEY_DEFAULTS = {"protocol": "TCP"}
-"""The defaults of list keys: a port without a protocol is a TCP port."""
-
 
 _structs: dict[str, MapType] = {}
 
@@ -42,11 +39,11 @@ def _filled(name: str) -> MapType:
     while pending:
         one = pending.pop()
         target, definition = _struct(one), tables.definition(one)
-        target.required = frozenset(definition.required)
+        target.zeros = omitempty.zeros(one) | dict.fromkeys(definition.nullable)
         target.fields = {key: _field(field) for key, field in definition.fields.items()}
         for field in definition.fields.values():
             inner = field.type.lstrip("[]{}")
-            if inner not in seen and isinstance(_of(inner), MapType):
+            if inner not in seen and (found := tables.find(inner)) and not found.scalar:
                 seen.add(inner)
                 pending.append(inner)
     return _struct(name)
@@ -55,13 +52,19 @@ def _filled(name: str) -> MapType:
 def _field(field: tables.Field) -> Type:
     if field.is_list:
         if field.list_type == "map":
-            keys = field.list_map_keys
-            defaults = {k: v for k, v in _KEY_DEFAULTS.items() if k in keys}
-            if field.element.endswith(".LocalObjectReference"):
-                defaults["name"] = ""
-            return ListType(_of(field.element), keys, defaults)
+            return ListType(_of(field.element), field.list_map_keys, _key_defaults(field))
         return ListType(LEAF) if field.list_type == "set" else LEAF
+    if field.map_type == "granular" and not field.is_map:  # Overrides the type's own marker.
+        return _struct(field.type)
     return LEAF if field.map_type == "atomic" else _of(field.type)
+
+
+def _key_defaults(field: tables.Field) -> dict[str, Any]:
+    """Return the values of the key fields that an item of this list may omit."""
+    defaults = omitempty.zeros(field.element) | {"protocol": "TCP"}
+    if field.element.endswith(".LocalObjectReference"):
+        defaults["name"] = ""
+    return {key: defaults[key] for key in field.list_map_keys if key in defaults}
 
 
 class Builtin:

@@ -32,7 +32,7 @@ def of_root(schema: Schema) -> MapType:
     """The type of a whole custom resource; its metadata is that of every object."""
     found = of(schema)
     fields = dict(found.fields) if isinstance(found, MapType) else {}
-    return MapType({**fields, "metadata": metadata()}, rest=ANY)
+    return MapType({**fields, "metadata": metadata()}, ANY, {"metadata": {}}, _is_untyped(found))
 
 
 def metadata() -> Type:
@@ -67,8 +67,12 @@ def _map(schema: Schema) -> Type:
         rest = of(additional)
     elif additional or schema.get("x-kubernetes-preserve-unknown-fields"):
         rest = ANY
-    required = frozenset(schema.get("required") or ())
-    return MapType({n: of(s) for n, s in (schema.get("properties") or {}).items()}, rest, required)
+    fields = {name: of(below) for name, below in (schema.get("properties") or {}).items()}
+    return MapType(fields, rest, untyped=any(map(_is_untyped, [*fields.values(), rest])))
+
+
+def _is_untyped(kind: Type | None) -> bool:
+    return kind is ANY or (isinstance(kind, MapType) and kind.untyped)
 
 
 def _list(schema: Schema) -> Type:

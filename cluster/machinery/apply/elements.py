@@ -36,11 +36,7 @@ def key(item: Mapping[str, Any], names: Sequence[str], defaults: Mapping[str, An
         only = item.get(names[0])
         if type(only) is str:
             return _one_key(names[0], only)
-    found = {}
-    for name in names:
-        known = defaults.get(name) if item.get(name) is None else item[name]
-        if known is not None:
-            found[name] = known
+    found = {n: item.get(n, defaults.get(n)) for n in names if n in item or n in defaults}
     if not found:
         listed = ", ".join(f'"{name}"' for name in names)
         raise KeyMissing(

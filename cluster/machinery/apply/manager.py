@@ -16,7 +16,7 @@ from cluster.machinery.apply.walking import compare, fields_of
 BEFORE_FIRST_APPLY = "before-first-apply"
 _SYSTEM = frozenset(
     {"name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation",
-     "managedFields", "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds"}
+     "managedFields", "resourceVersion"}
 )  # fmt: skip
 """Metadata that is nobody's to own."""
 
@@ -24,8 +24,7 @@ _SYSTEM = frozenset(
 class Writer(NamedTuple):
     """Who writes, through which version and subresource, and when (RFC 3339).
 
-    `ignored`: top-level parts that such a write does not change. `parts` and `metadata`: if
-    given, the only parts, and the only fields of metadata, that it does change.
+    `ignored` has the fields that the writer never owns, such as "status" or "metadata.labels".
     """
 
     manager: str
@@ -33,8 +32,6 @@ class Writer(NamedTuple):
     time: str
     subresource: str = ""
     ignored: frozenset[str] = frozenset()
-    parts: frozenset[str] | None = None
-    metadata: frozenset[str] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,40 +97,31 @@ class _Differences:
         if api_version != self._writer.api_version:
             old = self._versions.convert(old, api_version) if old else old
             new = self._versions.convert(new, api_version)
-        before, after = _ownable(old, self._writer), _ownable(new, self._writer)
-        parts = _structs(kind, before.keys() | after.keys())
-        return compare({**parts, **before}, {**parts, **after}, kind)
+        return compare(_ownable(old, self._writer), _ownable(new, self._writer), kind)
 
 
 def _said(config: Object, writer: Writer, kind: MapType) -> Tree:
-    """The set that a configuration asks to own."""
+    """Return the set of fields that a configuration asks to own."""
+    if not writer.ignored.isdisjoint(config):
+        fields_of(config, kind)  # Malformed lists are rejected in ignored parts too.
     fields = fields_of(_ownable(config, writer), kind)
-    if not fields["f:metadata"]:  # nothing of it is anybody's to own
+    if fields.get("f:metadata") == sets.LEAF:
         del fields["f:metadata"]
     return fields
 
 
-def _structs(kind: MapType, names: Iterable[str]) -> Object:
-    """The top-level structs, empty: a typed object always has them, so nobody owns that."""
-    return {
-        name: {}
-        for name in names
-        if isinstance(below := kind.below(name), MapType) and below.fields
-    }
-
-
 def _ownable(obj: Object, writer: Writer) -> Object:
-    """The parts of an object that the writer can own fields of."""
-    wanted = obj.keys() if writer.parts is None else writer.parts & obj.keys()
-    left_out = writer.ignored | {"apiVersion", "kind", "metadata"}
-    found = {name: obj[name] for name in wanted if name not in left_out}
-    shown, metadata = writer.metadata, obj.get("metadata") or {}
-    left = {
-        name: value
-        for name, value in metadata.items()
-        if name not in _SYSTEM and (shown is None or name in shown)
-    }
-    return {"metadata": left, **found}
+    """Return the parts of an object in which the writer can own fields."""
+    ignored = writer.ignored
+    found = {k: v for k, v in obj.items() if k not in ignored and k not in ("apiVersion", "kind")}
+    if "metadata" in found:
+        found["metadata"] = {k: v for k, v in (obj["metadata"] or {}).items() if k not in _SYSTEM}
+    for path in ignored:
+        part, _, name = path.partition(".")
+        if name and name in (found.get(part) or ()):
+            rest = {k: v for k, v in found.pop(part).items() if k != name}
+            found |= {part: rest} if rest else {}
+    return found
 
 
 def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions) -> list[Entry]:
@@ -195,8 +183,10 @@ def applied(
     last = next((e for e in entries if managers.identity(e) == managers.identity(mine)), None)
     others = [each for each in entries if each is not last]
     new = merge(_bare(old), config, kind)
-    if last is not None and last["fieldsV1"]:
-        new = merge(_pruned(new, last, [*others, mine], versions), config, kind)
+    if last is not None and sets.difference(last["fieldsV1"], fields):
+        new = _pruned(new, last, [*others, mine], versions)
+        if last["apiVersion"] != writer.api_version:  # Versions may name a field differently.
+            new = merge(new, config, kind)
     differences = _Differences(old, new, writer, versions)
     if not force:
         conflicts = [c for each in others for c in _conflicts(each, differences)]
@@ -206,7 +196,9 @@ def applied(
     if last is not None and same and not any(differences.of(writer.api_version) or ()):
         mine["time"] = last.get("time", writer.time)
     kept = [left for each in others for left in _without(each, differences)]
-    metadata = {**(new.get("metadata") or {}), "managedFields": managers.arranged([*kept, mine])}
+    metadata = dict(new.get("metadata") or {})
+    if arranged := managers.arranged([*kept, mine]):
+        metadata["managedFields"] = arranged
     return {**new, "metadata": metadata}
 
 
@@ -236,10 +228,9 @@ def _entries_before(live: Object | None, writer: Writer, kind: MapType) -> list[
     entries: list[Entry] = live["metadata"].get("managedFields") or []
     if entries:
         return entries
-    everything = _ownable(live, Writer(BEFORE_FIRST_APPLY, writer.api_version, writer.time))
-    fields, _ = compare(_structs(kind, everything), everything, kind)
+    fields, _ = compare({}, _ownable(live, writer), kind)
     version, time = writer.api_version, writer.time
-    return [managers.entry(BEFORE_FIRST_APPLY, UPDATE, version, time, fields)]
+    return [managers.entry(BEFORE_FIRST_APPLY, UPDATE, version, time, fields, writer.subresource)]
 
 
 def _bare(obj: Object) -> Object:
@@ -255,10 +246,9 @@ def _pruned(new: Object, last: Entry, entries: Iterable[Entry], versions: Versio
     kind = versions.type_of(version, new["kind"])
     if kind is None:
         return new
-    owned: Tree = {"f:metadata": {}}  # which has more than anybody owns
+    owned: Tree = {"f:metadata": {"f:name": {}}}  # No manager owns the name, but it must stay.
     for each in entries:
-        if each.get("apiVersion") == version:
-            owned = sets.union(owned, each["fieldsV1"])
+        owned = sets.union(owned, each["fieldsV1"])
     if own == version:
         return prune(new, last["fieldsV1"], owned, kind)
     elsewhere = versions.convert(new, version)

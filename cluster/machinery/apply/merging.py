@@ -1,16 +1,17 @@
-"""An applied configuration merged onto a live object, and what goes because it is no longer said.
+"""Merges an applied configuration into a live object, and removes fields that it dropped.
 
-Inputs are never changed; what is not touched is shared between them and the outcome.
+The inputs are never changed. The result shares their unchanged parts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import deque
 from typing import Any
 
+from cluster.machinery.apply import sets
 from cluster.machinery.apply.schema import ListType, MapType, Type, resolve
-from cluster.machinery.apply.sets import LEAF, Tree, is_member
-from cluster.machinery.apply.walking import items_of
+from cluster.machinery.apply.sets import LEAF, SELF, Tree, is_member
+from cluster.machinery.apply.walking import element_of, fields_of, items_of
 
 
 def merge(live: Any, config: Any, kind: Type) -> Any:
@@ -31,76 +32,70 @@ def merge(live: Any, config: Any, kind: Type) -> Any:
 
 
 def _merge_lists(live: list[Any], config: list[Any], kind: ListType) -> list[Any]:
+    """Keep the configuration's order. An item that only `live` has stays behind its predecessor."""
     old, new = items_of(kind, live), items_of(kind, config)
+    waiting = deque((element_of(kind, item), item) for item in live)
+    shared = deque(element for element in new if element in old)
     merged = []
-    for element in _order(list(old), list(new)):
-        if element in old and element in new:
-            merged.append(merge(old[element], new[element], kind.item))
-        else:
-            merged.append(new[element] if element in new else old[element])
-    return merged
-
-
-def _order(live: list[str], config: list[str]) -> Iterator[str]:
-    """The configuration's order; what is live alone stays behind what it stood behind.
-
-    Items of both that come in another order in the configuration follow the configuration.
-    """
-    known, wanted, at = set(live), set(config), 0
-    shared = [element for element in config if element in known]
-    for element in config:
-        following = shared[0] if shared else None
-        while at < len(live) and live[at] != following:
-            if live[at] not in wanted:
-                yield live[at]
-            at += 1
-        yield element
-        if element == following:
-            shared.pop(0)
-            if at < len(live) and live[at] == element:
-                at += 1
-    yield from (element for element in live[at:] if element not in wanted)
+    for element, item in new.items():
+        while waiting and not (shared and waiting[0][0] == shared[0]):
+            passed, live_item = waiting.popleft()
+            if passed not in new:
+                merged.append(live_item)
+        merged.append(merge(old[element], item, kind.item) if element in old else item)
+        if element in old:
+            shared.popleft()
+    return merged + [item for element, item in waiting if element not in new]
 
 
 def prune(value: dict[str, Any], last: Tree, owned: Tree, kind: MapType) -> dict[str, Any]:
-    """Drop what was applied last time and nobody owns now. A struct goes with all below it."""
-    kept = dict(value)
-    for name, item in value.items():
-        before = last.get("f:" + name)
-        if before is None:
-            continue
-        now, named = owned.get("f:" + name), name in kind.fields
-        if _goes(before, now, named):
-            del kept[name]
-        elif before:
-            _replace(kept, name, _prune_below(item, before, now or LEAF, kind.below(name)))
-    return kept
+    """Remove the fields that the previous apply set and that no manager owns now.
+
+    A struct or list in which no owned field remains is removed with its unowned fields, such as
+    defaults.
+    """
+
+    def present(obj: dict[str, Any]) -> Tree:
+        return _with_parents(fields_of(obj, kind, unique=False), kind)
+
+    last, everything = _with_parents(last, kind), present(value)
+    kept = sets.union(present(_without(value, last, kind)), _with_parents(owned, kind))
+    remaining = present(_without(value, sets.difference(everything, kept), kind))
+    pruned: dict[str, Any] = _without(
+        value, sets.intersection(sets.difference(everything, remaining), last), kind
+    )
+    return pruned
 
 
-def _goes(before: Tree, now: Tree | None, named: bool) -> bool:
-    """A named field is in a set as soon as anything below it is; items must be there themselves."""
-    if not (named or is_member(before)):
-        return False
-    return now is None or not (named or is_member(now))
+def _with_parents(tree: Tree, kind: Type) -> Tree:
+    """Return the set in which each struct field that contains a member is a member too."""
+    if not isinstance(kind, MapType | ListType):
+        return tree
+    found = dict(tree)
+    for element, node in tree.items():
+        if node and isinstance(kind, ListType):
+            found[element] = _with_parents(node, kind.item)
+        elif node and isinstance(kind, MapType):
+            below = _with_parents(node, kind.below(element[2:]))
+            found[element] = {SELF: LEAF, **below} if element[2:] in kind.fields else below
+    return found
 
 
-def _replace(kept: dict[str, Any], name: str, pruned: Any) -> None:
-    if kept[name] and pruned in ({}, []):
-        del kept[name]  # nothing is left of a list or map that had something
-    else:
-        kept[name] = pruned
-
-
-def _prune_below(value: Any, last: Tree, owned: Tree, kind: Type) -> Any:
+def _without(value: Any, unwanted: Tree, kind: Type) -> Any:
+    """Return the value without the members of a set."""
     found = resolve(kind, value)
     if isinstance(found, MapType):
-        return prune(value, last, owned, found)
-    if not isinstance(found, ListType):
-        return value
-    kept = []
-    for element, item in items_of(found, value).items():
-        before, now = last.get(element), owned.get(element)
-        if before is not None and _goes(before, now, named=False):
-            continue
-        kept.append(_prune_below(item, before, now or LEAF, found.item) if before else item)
-    return kept
+        nodes = ((name, item, unwanted.get("f:" + name)) for name, item in value.items())
+        return {
+            name: item if node is None else _without(item, node, found.below(name))
+            for name, item, node in nodes
+            if node is None or not is_member(node)
+        }
+    if isinstance(found, ListType):
+        pairs = ((item, unwanted.get(element_of(found, item))) for item in value)
+        return [
+            item if node is None else _without(item, node, found.item)
+            for item, node in pairs
+            if node is None or not is_member(node)
+        ]
+    return value

@@ -25,23 +25,20 @@ class ListType:
     keys: tuple[str, ...] = ()
     defaults: Mapping[str, Any] = field(default_factory=dict)
 
-    def same_item(self, one: Any, other: Any) -> bool:
-        """Whether two items have the same keys, and so are versions of one."""
-        if not self.keys or not isinstance(one, dict) or not isinstance(other, dict):
-            return bool(one == other)
-        return all(one.get(name) == other.get(name) for name in self.keys)
-
 
 @dataclass(slots=True)
 class MapType:
     """A struct with `fields`, a map whose values are `rest`, or both. `rest` None: no others.
 
-    `required` fields are always there in a typed object: their being there is nobody's doing.
+    `zeros` has the fields that Go always serializes, each with the value that it has when it is
+    unset: a zero, `{}` or None. Such a field is never added or removed; it only changes.
     """
 
     fields: dict[str, Type] = field(default_factory=dict)
     rest: Type | None = None
-    required: frozenset[str] = frozenset()
+    zeros: Mapping[str, Any] = field(default_factory=dict)
+    untyped: bool = False
+    """Whether a value in it can have any type, so that `true` must be distinguished from 1."""
 
     def below(self, name: str) -> Type:
         """The type of a field; what the schema does not know is deduced from its value."""
@@ -56,7 +53,7 @@ Type = Leaf | ListType | MapType | Any_
 
 LEAF = Leaf()
 ANY = Any_()
-OPEN = MapType(rest=ANY)
+OPEN = MapType(rest=ANY, untyped=True)
 
 
 def resolve(kind: Type, value: Any) -> Type:

@@ -24,6 +24,11 @@ def is_member(node: Tree) -> bool:
     return not node or SELF in node
 
 
+def children(node: Tree) -> Tree:
+    """Return the node without its own membership."""
+    return {element: below for element, below in node.items() if element != SELF}
+
+
 def union(one: Tree, other: Tree) -> Tree:
     """Members of either."""
     if not one or not other or one is other:
@@ -78,7 +83,7 @@ def _node_difference(one: Tree, other: Tree) -> Tree | None:
     if not other:  # a member without children
         if SELF not in one:
             return one
-        return {element: node for element, node in one.items() if element != SELF}
+        return children(one)
     rest = difference(one, other)
     if not rest:
         return None

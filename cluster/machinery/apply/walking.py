@@ -1,112 +1,128 @@
-"""Walks over values by their types: the fields of one, and what differs between two."""
+"""Walks over values by their types: lists the fields of one value, and compares two values."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from cluster.machinery.apply import elements
+from cluster.machinery.apply import elements, sets
 from cluster.machinery.apply.schema import ANY, ListType, MapType, Type, resolve
 from cluster.machinery.apply.schema import LEAF as LEAF_TYPE
 from cluster.machinery.apply.sets import LEAF, SELF, Tree
+from cluster.machinery.codec import json_codec
 
 
 class DuplicateItems(ValueError):
     """An applied list names the same item twice."""
 
 
+class Duplicates(tuple[Any, ...]):
+    """Items of a stored list that share a key. They are owned together, as one leaf."""
+
+
+def element_of(kind: ListType, item: Any) -> str:
+    """Return the path element of a list item. Raises KeyMissing."""
+    if not kind.keys:
+        return elements.value(item)
+    if not isinstance(item, dict):
+        raise elements.KeyMissing("associative list with keys may not have other than objects")
+    return elements.key(item, kind.keys, kind.defaults)
+
+
 def items_of(kind: ListType, items: list[Any], *, unique: bool = False) -> dict[str, Any]:
-    """From path elements to items. Of items with one element the last counts, unless `unique`."""
+    """Return the items by path element. Raises DuplicateItems if they must be `unique`."""
     found: dict[str, Any] = {}
+    repeated: dict[str, list[Any]] = {}
     for item in items:
-        if kind.keys and not isinstance(item, dict):
-            raise elements.KeyMissing("associative list with keys may not have other than objects")
-        element = (
-            elements.key(item, kind.keys, kind.defaults) if kind.keys else elements.value(item)
-        )
-        if unique and element in found:
+        element = element_of(kind, item)
+        if element not in found:
+            found[element] = item
+        elif unique:
             raise DuplicateItems(f"duplicate entries for key {elements.display([element])}")
-        found[element] = item
+        else:
+            repeated.setdefault(element, [found[element]]).append(item)
+    for element, group in repeated.items():
+        found[element] = Duplicates(group)
     return found
 
 
-def fields_of(value: dict[str, Any], kind: MapType) -> Tree:
-    """The set of what an applied configuration says.
+def fields_of(value: dict[str, Any], kind: MapType, *, unique: bool = True) -> Tree:
+    """Return the set of fields that an applied configuration specifies.
 
-    Leaves are members, and so are items of lists and keys of maps; fields of structs only
-    where they are empty.
+    Leaves, list items and map keys are members. A struct is a member only if it is empty.
     """
     tree: Tree = {}
     for name, item in value.items():
-        node = _applied_node(item, kind.below(name))
-        if node and name not in kind.fields:
-            node = {SELF: LEAF, **node}
+        node = _applied_node(item, kind.below(name), unique)
+        if name not in kind.fields:
+            node = {SELF: LEAF, **node} if node else LEAF
         if node is not None:
             tree["f:" + name] = node
     return tree
 
 
-def _applied_node(value: Any, kind: Type) -> Tree | None:
-    """None: an empty list of items, which says nothing."""
+def _applied_node(value: Any, kind: Type, unique: bool) -> Tree | None:
+    """Return None for a value that specifies nothing, such as an empty list of keyed items."""
     found = resolve(kind, value)
     if isinstance(found, MapType):
-        return fields_of(value, found)
+        return (fields_of(value, found, unique=unique) or None) if value else LEAF
     if not isinstance(found, ListType):
         return LEAF
+    if unique and not found.keys and None in value:
+        raise elements.KeyMissing("associative list without keys has an element that is null")
     tree: Tree = {}
-    for element, item in items_of(found, value, unique=True).items():
-        node = _applied_node(item, found.item)
+    for element, item in items_of(found, value, unique=unique).items():
+        node = _applied_node(item, found.item, unique)
         tree[element] = {SELF: LEAF, **node} if node else LEAF
     return tree or None
 
 
 def added(value: Any, kind: Type) -> Tree:
-    """The set below a value that appears or goes: every node on the way is a member."""
-    if kind is LEAF_TYPE:
-        return LEAF
+    """Return the set for a value that appears or disappears. Every node in it is a member."""
     found = resolve(kind, value)
     if isinstance(found, MapType):
-        fields, rest, required = found.fields, found.rest or ANY, found.required
-        tree: Tree = {}
+        fields, rest = found.fields, found.rest or ANY
+        tree: Tree = {SELF: LEAF}
         for name, item in value.items():
             below = fields.get(name) or rest
-            node = LEAF if below is LEAF_TYPE else added(item, below)
-            if SELF in node and name in required:
-                node = {element: n for element, n in node.items() if element != SELF}
-            tree["f:" + name] = node
-    elif isinstance(found, ListType):
-        tree = {e: added(item, found.item) for e, item in items_of(found, value).items()}
-    else:
-        return LEAF
-    return {SELF: LEAF, **tree} if tree else LEAF
+            tree["f:" + name] = LEAF if below is LEAF_TYPE else added(item, below)
+        for name, zero in found.zeros.items():
+            if name not in value:
+                tree["f:" + name] = added(zero, fields[name])
+        return tree if len(tree) > 1 else LEAF
+    if isinstance(found, ListType) and value:
+        return {SELF: LEAF} | {e: added(i, found.item) for e, i in items_of(found, value).items()}
+    return LEAF
 
 
 def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tree, Tree]:
-    """(what is new or has another value, what is gone) between two values of a struct or map."""
+    """Return the fields of a struct or map that are added or modified, and the removed fields."""
     changed: Tree = {}
     removed: Tree = {}
+    zeros = kind.zeros
     for name, after in new.items():
-        if name not in old:
-            changed["f:" + name] = added(after, kind.below(name))
-        elif old[name] != after:
-            _compare_values(old[name], after, kind.below(name), "f:" + name, changed, removed)
+        if name in old or name in zeros:
+            before = old[name] if name in old else zeros[name]
+            if not json_codec.same(before, after) if kind.untyped else before != after:
+                _compare_values(before, after, kind.below(name), "f:" + name, changed, removed)
+        else:
+            below = kind.below(name)
+            changed["f:" + name] = LEAF if below is LEAF_TYPE else added(after, below)
     for name in old.keys() - new.keys():
-        removed["f:" + name] = added(old[name], kind.below(name))
+        if name not in zeros:
+            removed["f:" + name] = added(old[name], kind.below(name))
+        elif old[name] != zeros[name]:
+            _compare_values(old[name], zeros[name], kind.below(name), "f:" + name, changed, removed)
     return changed, removed
 
 
 def _compare_values(
     before: Any, after: Any, kind: Type, element: str, changed: Tree, removed: Tree
 ) -> None:
-    """Two values that differ, at an element of what `changed` and `removed` describe."""
+    """Record the differences between two unequal values under `element`."""
     one, other = resolve(kind, before), resolve(kind, after)
-    if one is not other:
-        gone = {e: node for e, node in added(before, kind).items() if e != SELF}
-        if after is not None or not gone:  # Null in place of a map or list only removes entries.
-            changed[element] = added(after, kind)
-        if gone:
-            removed[element] = gone
-        return
-    if isinstance(one, MapType):
+    if one is not other or isinstance(before, Duplicates) != isinstance(after, Duplicates):
+        found, lost = _compare_unlike(before, after, kind)
+    elif isinstance(one, MapType):
         found, lost = compare(before, after, one)
     elif isinstance(one, ListType):
         found, lost = _compare_lists(before, after, one)
@@ -114,20 +130,22 @@ def _compare_values(
         changed[element] = LEAF
         return
     if found:
-        changed[element] = found
+        changed[element] = LEAF if found.keys() == {SELF} else found
     if lost:
         removed[element] = lost
+
+
+def _compare_unlike(before: Any, after: Any, kind: Type) -> tuple[Tree, Tree]:
+    """Compare a map or list with a leaf. Compared with null, only its entries differ."""
+    found, lost = (sets.children(added(value, kind)) for value in (after, before))
+    if (before is None and found) or (after is None and lost):
+        return found, lost
+    return {SELF: LEAF, **found}, lost
 
 
 def _compare_lists(before: list[Any], after: list[Any], kind: ListType) -> tuple[Tree, Tree]:
     changed: Tree = {}
     removed: Tree = {}
-    if len(before) == len(after) and all(map(kind.same_item, before, after)):
-        for one, other in zip(before, after, strict=True):  # usual: nothing comes, goes or moves
-            if one != other:
-                element = elements.key(other, kind.keys, kind.defaults)
-                _compare_values(one, other, kind.item, element, changed, removed)
-        return changed, removed
     old, new = items_of(kind, before), items_of(kind, after)
     for element, item in new.items():
         if element not in old:

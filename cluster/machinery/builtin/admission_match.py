@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.machinery.defaulting.values import default, items
+from cluster.machinery.defaulting.values import default_unset, items
 from cluster.machinery.validation import formats, selectors
 from cluster.machinery.validation.field import ErrorList, Object
 
@@ -11,12 +11,12 @@ def default_selectors(obj: Object) -> None:
     for name in ("namespaceSelector", "objectSelector"):
         if obj.get(name) is None:
             obj[name] = {}
-    default(obj, "matchPolicy", "Equivalent")
+    default_unset(obj, "matchPolicy", "Equivalent")
 
 
 def default_rules(rules: list[Object]) -> None:
     for rule in rules:
-        default(rule, "scope", "*")
+        default_unset(rule, "scope", "*")
 
 
 def default_match_resources(match: Object) -> None:

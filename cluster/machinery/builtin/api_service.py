@@ -11,7 +11,7 @@ from cluster.machinery.builtin.webhook_configuration import default_service_port
 from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.strategy import Strategy
+from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
 from cluster.machinery.validation import formats
 from cluster.machinery.validation.field import ErrorList, Object
 
@@ -105,6 +105,7 @@ class ApiServiceStrategy(Strategy):
     has_status = True
     kept_by_status = ("labels",)
     unconditional = False
+    unowned_by_status = SPEC_AND_METADATA
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

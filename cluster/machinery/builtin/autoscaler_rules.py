@@ -26,6 +26,10 @@ def validate(obj: Object, errors: ErrorList) -> None:
     _reference(target, "spec.scaleTargetRef", errors, grouped=grouped)
     for at, metric in enumerate(spec.get("metrics") or ()):
         _metric(metric, f"spec.metrics[{at}]", errors)
+    types = {metric.get("type") for metric in spec.get("metrics") or ()}
+    if spec.get("minReplicas") == 0 and not types & {"Object", "External"}:
+        detail = "must specify at least one Object or External metric to support scaling to zero"
+        errors.forbidden("spec.metrics", f"{detail} replicas")
     behavior = spec.get("behavior") or {}
     for name in ("scaleUp", "scaleDown"):
         if behavior.get(name) is not None:
@@ -68,7 +72,7 @@ def _metric(metric: Object, path: str, errors: ErrorList) -> None:
     given = [name for name in _SOURCES if metric.get(name) is not None]
     if given:
         _source(given[0], metric[given[0]], f"{path}.{given[0]}", errors)
-    own = type_[:1].lower() + type_[1:]
+    own = type_[:1].lower() + type_[1:] if type_ in _TYPES else ""
     if own in _SOURCES and own not in given:
         errors.required(f"{path}.{own}", "must populate information for the given metric source")
     for name in given if len(given) > 1 else ():

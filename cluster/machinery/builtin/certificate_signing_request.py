@@ -190,6 +190,10 @@ class SigningRequestStrategy(Strategy):
     selectable = ("spec.signerName",)
     has_status = True
 
+    def unowned(self, subresource: str) -> frozenset[str]:
+        status = {"status": "status.conditions", "approval": "status.certificate"}
+        return frozenset({"spec", status.get(subresource, "status")})
+
     def prepare_update(self, new: Object, old: Object) -> None:
         """What is asked for never changes."""
         super().prepare_update(new, old)

@@ -92,6 +92,9 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 class DriverStrategy(SpecOnly):
     returns_deleted = True
 
+    def prepare_create(self, obj: Object) -> None:
+        """As upstream, leave the generation unset until the spec changes."""
+
 
 KINDS = {
     "storage.k8s.io/v1/csidrivers": BuiltIn(

@@ -9,7 +9,7 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.customresources import defaulting as definition_defaults
 from cluster.machinery.customresources import definition, validation
 from cluster.machinery.status import Cause
-from cluster.machinery.strategy import Strategy
+from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
 from cluster.machinery.validation.field import ErrorList, Object
 
 NAME_CLAIMS = keys.CLAIMS + "definitions/"
@@ -27,11 +27,12 @@ class DefinitionStrategy(Strategy):
     has_status = True
     counts_generation = True
     unconditional = False
+    unowned_by_status = SPEC_AND_METADATA
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
         obj["status"] = {"conditions": [], "acceptedNames": {"plural": "", "kind": ""}}
-        obj["status"]["storedVersions"] = _storage_versions(obj)
+        obj["status"]["storedVersions"] = _storage_versions(obj)[:1]
 
     def prepare_update(self, new: Object, old: Object) -> None:
         super().prepare_update(new, old)

@@ -19,7 +19,7 @@ from cluster.machinery.builtin.workload import (
     validate_share,
     validate_template,
 )
-from cluster.machinery.defaulting.values import default, part
+from cluster.machinery.defaulting.values import default, default_unset, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, labels
 from cluster.machinery.printing.duration import age
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
@@ -32,9 +32,12 @@ def apply_defaults(obj: Object) -> None:
     default(strategy, "type", "RollingUpdate")
     if strategy["type"] == "RollingUpdate":
         rolling = part(strategy, "rollingUpdate")
-        default(rolling, "maxUnavailable", 1)
-        default(rolling, "maxSurge", 0)
+        default_unset(rolling, "maxUnavailable", 1)
+        default_unset(rolling, "maxSurge", 0)
+    elif strategy.get("rollingUpdate") is not None:
+        strategy["rollingUpdate"] = {"maxUnavailable": 0, "maxSurge": 0} | strategy["rollingUpdate"]
     default(spec, "revisionHistoryLimit", REVISION_HISTORY)
+    part(part(obj, "metadata"), "annotations").setdefault(TEMPLATE_GENERATION, "0")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
@@ -114,6 +117,10 @@ class DaemonStrategy(WorkloadStrategy):
         super().prepare_update(new, old)
         is_changed = spec_of(new).get("template") != spec_of(old).get("template")
         _count(new, _counted(old) + is_changed)
+
+    def prepare_status(self, new: Object, old: Object) -> None:
+        super().prepare_status(new, old)
+        _count(new, _counted(old))
 
 
 def _counted(obj: Object) -> int:

@@ -18,7 +18,7 @@ from cluster.machinery.builtin.workload import (
     validate_template,
 )
 from cluster.machinery.builtin.workload_status import check_replicas
-from cluster.machinery.defaulting.values import default, part
+from cluster.machinery.defaulting.values import default, default_unset, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
@@ -36,8 +36,8 @@ def apply_defaults(obj: Object) -> None:
     default(strategy, "type", "RollingUpdate")
     if strategy["type"] == "RollingUpdate":
         rolling = part(strategy, "rollingUpdate")
-        default(rolling, "maxUnavailable", "25%")
-        default(rolling, "maxSurge", "25%")
+        default_unset(rolling, "maxUnavailable", "25%")
+        default_unset(rolling, "maxSurge", "25%")
     default(spec, "revisionHistoryLimit", REVISION_HISTORY)
     default(spec, "progressDeadlineSeconds", PROGRESS_DEADLINE_S)
 
@@ -112,6 +112,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 class DeploymentStrategy(WorkloadStrategy):
     kept_by_status = ("labels",)
+    unowned_by_status = frozenset({"spec", "metadata.labels"})
 
     def observed(self, obj: Object) -> object:
         """Upstream counts changes of annotations too (deployment strategy)."""

@@ -24,8 +24,14 @@ def validate(obj: Object, errors: ErrorList) -> None:
         errors.invalid("spec.extendedResourceName", name, text)
 
 
+class DeviceClassStrategy(SpecOnly):
+    returns_deleted = True
+
+
 KINDS = {
     "resource.k8s.io/v1/deviceclasses": BuiltIn(
-        strategy=SpecOnly(), validate=validate, printer=Printer((NAME, AGE), name_and_age)
+        strategy=DeviceClassStrategy(),
+        validate=validate,
+        printer=Printer((NAME, AGE), name_and_age),
     ),
 }

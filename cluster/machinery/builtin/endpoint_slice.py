@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from cluster.machinery import ip_families, meta
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.defaulting.values import default, items, part
+from cluster.machinery.defaulting.values import default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, first
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import WholeObject
@@ -24,7 +24,7 @@ def apply_defaults(obj: Object) -> None:
         part(endpoint, "conditions")
     for port in items(obj, "ports"):
         port.setdefault("name", "")
-        default(port, "protocol", "TCP")
+        default_unset(port, "protocol", "TCP")
 
 
 # --- rules ---
@@ -113,6 +113,8 @@ def _slice_ports(ports: Sequence[Object], errors: ErrorList) -> None:
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     """The type of addresses never changes."""
     metadata.immutable(new, old, "addressType", errors)
+    if new.get("endpoints") == old.get("endpoints"):
+        errors[:] = [cause for cause in errors if not cause.field.startswith("endpoints")]
 
 
 # --- columns ---
@@ -142,6 +144,9 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 class SliceStrategy(WholeObject):
     """Topology is a field of the nodes; slices had it before."""
+
+    def observed(self, obj: Object) -> object:
+        return super().observed(obj), obj["metadata"].get("labels")
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

@@ -86,6 +86,11 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     if after.get("series") != before.get("series"):
         _series(after, errors)
     for name in _LASTING:
-        if (after.get(name) or None) != (before.get(name) or None):
+        if _value(after, name) != _value(before, name):
             path = "reportingController" if name == "reportingComponent" else name
             errors.invalid(path, after.get(name), IMMUTABLE)
+
+
+def _value(event: Object, name: str) -> object:
+    """Return a field with its zero value as None. `related` is a pointer, so `{}` is a value."""
+    return event.get(name) if name == "related" else event.get(name) or None

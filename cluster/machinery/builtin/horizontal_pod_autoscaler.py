@@ -9,7 +9,7 @@ from cluster.machinery.builtin import autoscaler_rules
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.conversion import autoscalers
 from cluster.machinery.conversion.autoscalers import METRICS
-from cluster.machinery.defaulting.values import default, default_zero, part
+from cluster.machinery.defaulting.values import default, default_unset, default_zero, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import StatusOnly
@@ -34,7 +34,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def _scaling_rules(rules: Object, policies: list[tuple[str, int]], window_s: int | None) -> None:
-    default(rules, "selectPolicy", "Max")
+    default_unset(rules, "selectPolicy", "Max")
     if window_s is not None:
         default(rules, "stabilizationWindowSeconds", window_s)
     listed = [{"type": type_, "value": value, "periodSeconds": 15} for type_, value in policies]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.machinery import meta
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.defaulting.values import default
+from cluster.machinery.defaulting.values import default_unset
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly
@@ -16,7 +16,7 @@ def apply_defaults(obj: Object) -> None:
     """Parameters are cluster-scoped."""
     parameters = (obj.get("spec") or {}).get("parameters")
     if parameters is not None:
-        default(parameters, "scope", "Cluster")
+        default_unset(parameters, "scope", "Cluster")
 
 
 MAX_CONTROLLER = 250

@@ -6,15 +6,13 @@ from cluster.machinery import meta
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.strategy import SpecOnly
+from cluster.machinery.strategy import Strategy
 from cluster.machinery.validation import formats, metadata
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
-def validate_new(obj: Object, errors: ErrorList) -> None:
-    """The name is the address, and someone holds it."""
-    name = obj["metadata"].get("name") or ""
-    errors.all_invalid("metadata.name", name, formats.canonical_ip(name))
+def validate(obj: Object, errors: ErrorList) -> None:
+    """Require a reference to the object that holds the address."""
     parent = spec_of(obj).get("parentRef")
     if parent is None:
         errors.required("spec.parentRef")
@@ -43,8 +41,8 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 KINDS = {
     "networking.k8s.io/v1/ipaddresses": BuiltIn(
-        strategy=SpecOnly(),
-        validate_new=validate_new,
+        strategy=Strategy(),
+        validate=validate,
         validate_update=validate_update,
         printer=Printer((NAME, Column("ParentRef"), AGE), row),
     ),

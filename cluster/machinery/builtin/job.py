@@ -14,7 +14,7 @@ from cluster.machinery.builtin.workload import (
     default_template,
     template_cells,
 )
-from cluster.machinery.defaulting.values import default, items, part
+from cluster.machinery.defaulting.values import default, default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, human
 from cluster.machinery.validation.field import Object
@@ -33,7 +33,7 @@ def apply_defaults(obj: Object) -> None:
     default(spec, "parallelism", 1)
     per_index = spec.get("backoffLimitPerIndex") is not None
     default(spec, "backoffLimit", MAX_INT32 if per_index else BACKOFF_LIMIT)
-    default(spec, "completionMode", "NonIndexed")
+    default_unset(spec, "completionMode", "NonIndexed")
     default(spec, "suspend", False)
     default(spec, "manualSelector", False)
     policy = spec.get("podFailurePolicy")

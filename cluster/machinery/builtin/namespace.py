@@ -54,6 +54,7 @@ FINALIZER = "kubernetes"
 class NamespaceStrategy(Strategy):
     selectable = ("status.phase",)
     has_status = True
+    returns_deleted = True
 
     def prepare_create(self, obj: Object) -> None:
         obj["status"] = {"phase": "Active"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.machinery import addresses, meta
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.defaulting.values import default, default_zero, items, part
+from cluster.machinery.defaulting.values import default_unset, default_zero, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer, label_selector
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly
@@ -20,7 +20,7 @@ def apply_defaults(obj: Object) -> None:
     part(spec, "podSelector")
     for rule in [*items(spec, "ingress"), *items(spec, "egress")]:
         for port in items(rule, "ports"):
-            default(port, "protocol", "TCP")
+            default_unset(port, "protocol", "TCP")
     default_zero(spec, "policyTypes", ["Ingress", *(["Egress"] if spec.get("egress") else [])])
 
 

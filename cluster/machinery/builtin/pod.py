@@ -16,7 +16,7 @@ from cluster.machinery.defaulting.values import default, default_zero, items, pa
 from cluster.machinery.patch import copied
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer
 from cluster.machinery.printing.duration import age, since
-from cluster.machinery.strategy import Strategy, keep, keep_all_but_managers
+from cluster.machinery.strategy import CLIENTS_METADATA, Strategy, keep
 from cluster.machinery.validation import annotated_profiles, pod_updates, pods
 from cluster.machinery.validation.field import ErrorList, Object
 
@@ -37,6 +37,7 @@ def apply_defaults(obj: Object) -> None:
                 default_zero(port, "hostPort", port.get("containerPort", 0))
     pod_resources.apply(spec)
     default(spec, "enableServiceLinks", True)
+    _same_addresses(obj.get("status") or {})
 
 
 def _requests_follow_limits(container: Object) -> None:
@@ -214,7 +215,9 @@ class PodStrategy(Strategy):
     has_status = True
     counts_generation = True
     kept_by_status = ("ownerReferences",)
+    unowned_by_status = frozenset({"spec", "metadata.ownerReferences"})
     returns_deleted = True
+    is_graceful = True
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
@@ -228,13 +231,16 @@ class PodStrategy(Strategy):
         if not status.get("qosClass"):
             keep(status, before, "qosClass")
         _keep_observed_generations(status, before)
-        _same_addresses(status)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
         """`/ephemeralcontainers` and `/resize` write their part of the spec alone."""
         spec = new.get("spec") or {}
         keep(new, old, "status")
-        keep_all_but_managers(new, old)
+        for name in CLIENTS_METADATA:
+            keep(new["metadata"], old["metadata"], name)
+        lists = ("containers", "initContainers") if subresource == "resize" else ()
+        if any(len(spec.get(n) or ()) != len(old["spec"].get(n) or ()) for n in lists):
+            return  # Validation rejects the whole request.
         new["spec"] = copied(old["spec"])
         if subresource == "ephemeralcontainers":
             keep(new["spec"], spec, "ephemeralContainers")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.machinery import meta
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.defaulting.values import default
+from cluster.machinery.defaulting.values import default_unset
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import SpecOnly
@@ -14,7 +14,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 def apply_defaults(obj: Object) -> None:
     """Preempts."""
-    default(obj, "preemptionPolicy", "PreemptLowerPriority")
+    default_unset(obj, "preemptionPolicy", "PreemptLowerPriority")
 
 
 MAX_USER_PRIORITY = 1_000_000_000
@@ -32,6 +32,11 @@ def validate(obj: Object, errors: ErrorList) -> None:
     elif value > MAX_USER_PRIORITY:
         text = f"maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}"
         errors.forbidden("value", text)
+
+
+def validate_new(obj: Object, errors: ErrorList) -> None:
+    """Also check the preemption policy, which is immutable afterwards."""
+    validate(obj, errors)
     policies = ("Never", "PreemptLowerPriority")
     errors.one_of("preemptionPolicy", obj.get("preemptionPolicy"), policies)
 
@@ -66,7 +71,7 @@ KINDS = {
     "scheduling.k8s.io/v1/priorityclasses": BuiltIn(
         strategy=SpecOnly(),  # there is no spec: the generation stays 1
         apply_defaults=apply_defaults,
-        validate=validate,
+        validate_new=validate_new,
         validate_update=validate_update,
         printer=Printer(
             (

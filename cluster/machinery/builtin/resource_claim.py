@@ -7,7 +7,7 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.defaulting.values import default, default_zero, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.strategy import CLIENTS_METADATA, StatusOnly
+from cluster.machinery.strategy import CLIENTS_METADATA, SPEC_AND_METADATA, StatusOnly
 from cluster.machinery.validation import device_allocations, device_requests, metadata
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
@@ -64,7 +64,9 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class ClaimOfDevices(StatusOnly):
+    returns_deleted = True
     kept_by_status = CLIENTS_METADATA
+    unowned_by_status = SPEC_AND_METADATA
 
 
 KINDS = {

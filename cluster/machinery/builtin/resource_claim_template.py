@@ -7,7 +7,7 @@ from cluster.machinery.builtin.resource_claim import default_requests
 from cluster.machinery.defaulting.values import part
 from cluster.machinery.printing.columns import AGE, NAME, Printer
 from cluster.machinery.printing.duration import name_and_age
-from cluster.machinery.strategy import Strategy
+from cluster.machinery.strategy import ReturnedWhenDeleted
 from cluster.machinery.validation import claims, device_requests, metadata
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
@@ -31,7 +31,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 KINDS = {
     "resource.k8s.io/v1/resourceclaimtemplates": BuiltIn(
-        strategy=Strategy(),
+        strategy=ReturnedWhenDeleted(),
         apply_defaults=apply_defaults,
         validate=validate,
         validate_update=validate_update,

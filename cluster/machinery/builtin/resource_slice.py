@@ -51,6 +51,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class SliceOfDevices(SpecOnly):
+    returns_deleted = True
     selectable = ("spec.nodeName", "spec.driver")
 
     def prepare_create(self, obj: Object) -> None:

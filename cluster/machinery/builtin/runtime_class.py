@@ -6,7 +6,7 @@ from cluster.machinery import meta
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.strategy import Strategy, versioned
+from cluster.machinery.strategy import CreatableByUpdate, versioned
 from cluster.machinery.validation import formats, metadata, resource_lists, tolerations
 from cluster.machinery.validation.field import ErrorList, Object
 
@@ -51,7 +51,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 KINDS = {
     "node.k8s.io/v1/runtimeclasses": BuiltIn(
-        strategy=versioned(Strategy()),
+        strategy=versioned(CreatableByUpdate()),
         validate=validate,
         validate_update=validate_update,
         printer=Printer((NAME, Column("Handler"), AGE), row),

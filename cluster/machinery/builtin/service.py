@@ -10,7 +10,7 @@ from cluster.machinery.builtin import service_families, service_rules
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.builtin.service_families import is_headless
 from cluster.machinery.builtin.service_rules import has_health_port, is_balanced, is_reachable
-from cluster.machinery.defaulting.values import default, items, part
+from cluster.machinery.defaulting.values import default, default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, NONE, Cells, Column, Printer, labels
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import Strategy
@@ -36,7 +36,7 @@ def apply_defaults(obj: Object) -> None:
         default(spec, "allocateLoadBalancerNodePorts", True)
         for entry in items((obj.get("status") or {}).get("loadBalancer") or {}, "ingress"):
             if entry.get("ip"):
-                default(entry, "ipMode", "VIP")
+                default_unset(entry, "ipMode", "VIP")
 
 
 def _default_affinity(spec: Object) -> None:
@@ -51,7 +51,7 @@ def _default_traffic(spec: Object) -> None:
     if is_reachable(spec):
         default(spec, "externalTrafficPolicy", "Cluster")
     if spec["type"] in ("ClusterIP", "NodePort", "LoadBalancer"):
-        default(spec, "internalTrafficPolicy", "Cluster")
+        default_unset(spec, "internalTrafficPolicy", "Cluster")
 
 
 # --- columns ---
@@ -105,6 +105,7 @@ class ServiceStrategy(Strategy):
     has_status = True
     returns_deleted = True
     assigns = True
+    creates_on_update = True
 
     def empty_status(self, obj: Object) -> Object:
         return {"loadBalancer": {}}

@@ -13,9 +13,24 @@ def row(obj: meta.Object, now_s: float) -> Cells:
     return [obj["metadata"]["name"], age(obj, now_s)]
 
 
+class AccountStrategy(ReturnedWhenDeleted):
+    """References to Secrets keep only their names."""
+
+    def prepare_create(self, obj: meta.Object) -> None:
+        _keep_secret_names(obj)
+
+    def prepare_update(self, new: meta.Object, old: meta.Object) -> None:
+        _keep_secret_names(new)
+
+
+def _keep_secret_names(account: meta.Object) -> None:
+    if secrets := account.get("secrets"):
+        account["secrets"] = [{"name": each["name"]} if "name" in each else {} for each in secrets]
+
+
 KINDS = {
     "v1/serviceaccounts": BuiltIn(
-        strategy=ReturnedWhenDeleted(),
+        strategy=AccountStrategy(),
         printer=Printer((NAME, AGE), row),
     ),
 }

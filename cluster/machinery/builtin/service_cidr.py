@@ -21,7 +21,8 @@ def validate_new(obj: Object, errors: ErrorList) -> None:
     else:
         for at, text in enumerate(cidrs):
             errors.all_invalid(f"{path}[{at}]", text, formats.canonical_cidr(text))
-        if len(cidrs) == 2 and ip_families.of(cidrs[0]) == ip_families.of(cidrs[1]):
+        is_pair = len(cidrs) == 2 and not any(map(formats.canonical_cidr, cidrs))
+        if is_pair and ip_families.of(cidrs[0]) == ip_families.of(cidrs[1]):
             detail = "may specify no more than one IP for each IP family, i.e"
             errors.invalid(path, cidrs, f"{detail} 192.168.0.0/24 and 2001:db8::/64")
 
@@ -45,9 +46,13 @@ def row(obj: meta.Object, now_s: float) -> Cells:
     return [obj["metadata"]["name"], ",".join(cidrs), age(obj, now_s)]
 
 
+class NetworkStrategy(ConfigStrategy):
+    counts_generation = False
+
+
 KINDS = {
     "networking.k8s.io/v1/servicecidrs": BuiltIn(
-        strategy=ConfigStrategy(),
+        strategy=NetworkStrategy(),
         validate_new=validate_new,
         validate_update=validate_update,
         printer=Printer((NAME, Column("CIDRs"), AGE), row),

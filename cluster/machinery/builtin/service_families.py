@@ -67,7 +67,7 @@ def _check_their_families(listed: list[str], families: list[str], errors: ErrorL
     if len(found) > 1 and len(set(found)) == 1:
         errors.invalid(_ADDRESSES, listed, "may specify no more than one IP for each IP family")
     for at, (family, wanted) in enumerate(zip(found, families, strict=False)):
-        if family != wanted:
+        if family != wanted and wanted in ip_families.BOTH:
             text = f"expected an {wanted} value as indicated by `ipFamilies[{at}]`"
             errors.invalid(f"{_ADDRESSES}[{at}]", listed[at], text)
 

@@ -17,7 +17,7 @@ from cluster.machinery.builtin.workload import (
     validate_template,
 )
 from cluster.machinery.builtin.workload_status import check_replicas
-from cluster.machinery.defaulting.values import default, items, part
+from cluster.machinery.defaulting.values import default, default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.validation import claims, formats
@@ -43,7 +43,7 @@ def apply_defaults(obj: Object) -> None:
     default(spec, "revisionHistoryLimit", REVISION_HISTORY)
     for claim in items(spec, "volumeClaimTemplates"):
         claim.update(apiVersion="v1", kind="PersistentVolumeClaim")  # shown, whatever was sent
-        default(part(claim, "spec"), "volumeMode", "Filesystem")
+        default_unset(part(claim, "spec"), "volumeMode", "Filesystem")
         default(part(claim, "status"), "phase", "Pending")
 
 
@@ -111,7 +111,8 @@ def _as_made(spec: Object) -> Object:
     template = spec.get("template") or {}
     pod = {k: v for k, v in (template.get("spec") or {}).items() if k not in _OWN_NAMES}
     if spec.get("volumeClaimTemplates"):
-        names = [(c.get("metadata") or {}).get("name") for c in spec["volumeClaimTemplates"]]
+        templates = spec["volumeClaimTemplates"]
+        names = dict.fromkeys((c.get("metadata") or {}).get("name") for c in templates)
         own = [volume for volume in pod.get("volumes") or () if volume.get("name") not in names]
         made = [{"name": n, "persistentVolumeClaim": {"claimName": n or ""}} for n in names]
         pod["volumes"] = [*made, *own]

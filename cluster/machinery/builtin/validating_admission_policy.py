@@ -14,7 +14,7 @@ from cluster.machinery.builtin.admission_match import (
 )
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.cel.parser import RESERVED
-from cluster.machinery.defaulting.values import default, part
+from cluster.machinery.defaulting.values import default_unset, part
 from cluster.machinery.printing.columns import AGE, NAME, UNSET, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import ConfigStrategy, versioned
@@ -25,7 +25,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 def apply_defaults(obj: Object) -> None:
     """Failure refuses."""
     spec = part(obj, "spec")
-    default(spec, "failurePolicy", "Fail")
+    default_unset(spec, "failurePolicy", "Fail")
     if spec.get("matchConstraints") is not None:
         default_match_resources(spec["matchConstraints"])
 

@@ -7,7 +7,7 @@ from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.defaulting import volumes
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
-from cluster.machinery.strategy import CLIENTS_METADATA, StatusOnly, versioned
+from cluster.machinery.strategy import CLIENTS_METADATA, SPEC_AND_METADATA, StatusOnly, versioned
 from cluster.machinery.validation import formats, metadata, persistent_volumes
 from cluster.machinery.validation.field import ErrorList, Object, spec_of
 from cluster.machinery.validation.volume_sources import driver_name
@@ -84,6 +84,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 class AttachmentStrategy(StatusOnly):
     returns_deleted = True
     kept_by_status = CLIENTS_METADATA
+    unowned_by_status = SPEC_AND_METADATA
 
 
 KINDS = {

@@ -15,7 +15,7 @@ from cluster.machinery.builtin.admission_match import (
     validate_selectors,
 )
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.defaulting.values import default, items
+from cluster.machinery.defaulting.values import default, default_unset, items
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
 from cluster.machinery.printing.duration import age
 from cluster.machinery.strategy import WholeObject, versioned
@@ -38,10 +38,10 @@ def apply_defaults(obj: Object) -> None:
     """Equivalent requests of any scope, ten seconds, and failure refuses."""
     for webhook in items(obj, "webhooks"):
         default_selectors(webhook)
-        default(webhook, "failurePolicy", "Fail")
+        default_unset(webhook, "failurePolicy", "Fail")
         default(webhook, "timeoutSeconds", WEBHOOK_TIMEOUT_S)
         if obj["kind"] == "MutatingWebhookConfiguration":
-            default(webhook, "reinvocationPolicy", "Never")
+            default_unset(webhook, "reinvocationPolicy", "Never")
         default_rules(items(webhook, "rules"))
         default_service_port(webhook.get("clientConfig"))
 
@@ -92,7 +92,7 @@ def _webhook(webhook: Object, path: str, errors: ErrorList) -> None:
             errors.not_supported(f"{path}.{name}", webhook[name], supported)
     effects = ("None", "NoneOnDryRun")
     if webhook.get("sideEffects") not in effects:
-        if not webhook.get("sideEffects"):
+        if webhook.get("sideEffects") is None:
             text = f"must specify one of {', '.join(effects)}"
             errors.required(f"{path}.sideEffects", text)
         else:

@@ -41,6 +41,6 @@ def check(new: Object, old: Object, names: tuple[str, ...], errors: ErrorList) -
     status, before = new.get("status") or {}, old.get("status") or {}
     for name in (*names, *_ALWAYS):
         errors.not_negative(f"status.{name}", status.get(name))
-    collisions, known = status.get("collisionCount") or 0, before.get("collisionCount")
-    if known is not None and collisions < known:
-        errors.invalid("status.collisionCount", collisions, "cannot be decremented")
+    collisions, known = status.get("collisionCount"), before.get("collisionCount")
+    if known is not None and (collisions is None or collisions < known):
+        errors.invalid("status.collisionCount", collisions or 0, "cannot be decremented")

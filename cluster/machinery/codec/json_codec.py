@@ -22,6 +22,17 @@ MAX_ORJSON_TOKENS = 150_000
 """orjson decodes this many tokens in at most about 50 ms."""
 
 
+def same(one: Any, other: Any) -> bool:
+    """Compare two values as JSON. Python's `==` takes `true` for 1."""
+    if one is other or one != other:
+        return one is other
+    try:
+        texts = [orjson.dumps(value, option=orjson.OPT_SORT_KEYS) for value in (one, other)]
+    except orjson.JSONEncodeError:  # An integer has more than 64 bits.
+        return True
+    return texts[0] == texts[1]
+
+
 def tokens(text: bytes) -> int:
     """Estimate the number of keys and values in JSON text. Strings can only add to the result."""
     return len(text.translate(None, _NOT_TOKENS))

@@ -52,10 +52,11 @@ class CustomKind:
         nulls.drop(metadata)
         pruning.prune(obj, self.structural)
 
-    def default(self, obj: Object) -> None:
+    def default(self, obj: Object, *, applied: bool = False) -> None:
         omitempty.drop(obj.get("metadata") or {}, schema.OBJECT_META)
         defaulting.apply(obj, self.structural)
-        defaulting.drop_nulls(obj, self.structural)
+        if not applied:
+            defaulting.drop_nulls(obj, self.structural)
 
     def read(self, obj: Object) -> None:
         """What also happens to what comes from the store: an older schema may have let it in."""

@@ -5,16 +5,19 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.machinery import jsonpath
+from cluster.machinery.codec import json_codec
 from cluster.machinery.customresources import definition
 from cluster.machinery.customresources.kind import CustomKind
 from cluster.machinery.scale import at
 from cluster.machinery.status import Cause
-from cluster.machinery.strategy import Strategy, keep
+from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy, keep
 from cluster.machinery.structural import defaulting, values
 from cluster.machinery.structural.embedded import validate_embedded
 from cluster.machinery.structural.expressions import Rules
 from cluster.machinery.validation import metadata
 from cluster.machinery.validation.field import ErrorList, Object
+
+MAX_REPLICAS = 2**31 - 1
 
 
 class CustomStrategy(Strategy):
@@ -22,10 +25,12 @@ class CustomStrategy(Strategy):
 
     counts_generation = True
     unconditional = False
+    unowned_by_status = SPEC_AND_METADATA
 
     def __init__(self, version: Object, kind: CustomKind, rules: Rules) -> None:
         self._structural, self._rules = kind.structural, rules
         self.has_status = "status" in definition.subresources(version)
+        self._scale = definition.subresources(version).get("scale") or {}
         paths = [s["jsonPath"] for s in version.get("selectableFields") or ()]
         self._selectable = {path.lstrip("."): jsonpath.fields(path) for path in paths}
         self.selectable = tuple(self._selectable)
@@ -37,6 +42,9 @@ class CustomStrategy(Strategy):
         """All but the metadata, and but the status where that is written apart."""
         apart = {"metadata", "status"} if self.has_status else {"metadata"}
         return {name: value for name, value in obj.items() if name not in apart}
+
+    def is_changed(self, new: Any, old: Any) -> bool:
+        return not json_codec.same(new, old)
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
@@ -63,15 +71,33 @@ class CustomStrategy(Strategy):
 
     def validate_update(self, new: Object, old: Object, subresource: str = "") -> list[Cause]:
         errors = ErrorList()
-        metadata.validate({**new, "kind": ""}, errors)
+        metadata.validate_changed({**new, "kind": ""}, errors)
         metadata.validate_update(new, old, errors)
         self._judge(new, old, errors)
         return errors
 
     def _judge(self, new: Object, old: Any, errors: ErrorList) -> None:
         values.validate(new, self._structural, errors, old)
+        if self._scale:
+            errors.made_worse(self._validate_scale, new, {} if old is values.ABSENT else old)
         validate_embedded(new, self._structural, errors)
         self._rules.validate(new, old, errors)
+
+    def _validate_scale(self, obj: Object, errors: ErrorList) -> None:
+        """Check that the fields behind `/scale` fit into a Scale."""
+        for name, path in self._scale.items():
+            value = at(obj, tuple(path.lstrip(".").split(".")))
+            if value is None:
+                continue
+            if name == "labelSelectorPath":
+                if not isinstance(value, str):
+                    errors.invalid(path, "", "must be a string")
+            elif isinstance(value, bool) or not isinstance(value, int | float) or value % 1:
+                errors.invalid(path, 0, "must be an integer")
+            elif value < 0:
+                errors.invalid(path, value, "should be a non-negative integer")
+            elif value > MAX_REPLICAS:
+                errors.invalid(path, value, f"should be less than or equal to {MAX_REPLICAS}")
 
 
 def _text(value: Any) -> str:

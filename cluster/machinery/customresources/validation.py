@@ -59,7 +59,7 @@ def _immutable(new: Object, old: Object, path: tuple[str, ...], errors: ErrorLis
 
 def _name(crd: Object, spec: Object, errors: ErrorList) -> None:
     wanted = f"{(spec.get('names') or {}).get('plural') or ''}.{spec.get('group') or ''}"
-    if meta.name(crd) != wanted:
+    if meta.name(crd) not in ("", wanted):
         text = 'must be spec.names.plural+"."+spec.group'
         errors.invalid("metadata.name", meta.name(crd), text)
 
@@ -112,7 +112,7 @@ def _conversion(spec: Object, errors: ErrorList) -> None:
     client, at = webhook.get("clientConfig"), f"{path}.webhookClientConfig"
     if found.get("strategy") != "Webhook":
         text = "should not be set when strategy is not set to Webhook"
-        if client:
+        if client is not None:
             errors.forbidden(at, text)
         if webhook.get("conversionReviewVersions"):
             errors.forbidden(f"{path}.conversionReviewVersions", text)
@@ -155,7 +155,9 @@ def _versions(spec: Object, errors: ErrorList) -> None:
             text = "must contain unique version names"
             errors.invalid("spec.versions", [v.get("name") for v in versions], text)
         seen.add(name)
-        _parts(version, path, errors)
+        _parts(version, versions, path, errors)
+    if versions and (first := versions[0].get("name")):
+        errors.all_invalid("spec.version", first, formats.label_1035(first))
     if sum(1 for v in versions if v.get("storage")) != 1:
         text = "must have exactly one version marked as storage version"
         errors.invalid("spec.versions", [v.get("name") for v in versions], text)
@@ -174,14 +176,13 @@ def _warning(version: Object, path: str, errors: ErrorList) -> None:
 
 def _schemas(versions: list[Object], errors: ErrorList) -> None:
     """Upstream names a schema that all versions share as if it stood at the top."""
-    found = [definition.schema_of(v) for v in versions]
-    shared = len(found) > 0 and bool(found[0]) and all(each == found[0] for each in found)
-    if shared:
+    found = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
+    if found and found[0] is not None and all(each == found[0] for each in found):
         schema_rules(found[0], "spec.validation.openAPIV3Schema", errors)
         return
     for at, each in enumerate(found):
         path = f"spec.versions[{at}].schema.openAPIV3Schema"
-        if not each:
+        if each is None:
             errors.required(path)
         else:
             schema_rules(each, path, errors)
@@ -197,22 +198,37 @@ def schema_rules(raw: Mapping[str, Any], path: str, errors: ErrorList) -> None:
         rule_schemas.check(found, path, errors)
 
 
-def _parts(version: Object, path: str, errors: ErrorList) -> None:
+def _parts(version: Object, versions: list[Object], path: str, errors: ErrorList) -> None:
+    def path_of(name: str) -> str:
+        """Upstream reports a part that all versions share as if it were a field of the spec."""
+        is_shared = all(each.get(name) == version.get(name) for each in versions)
+        return f"{'spec' if is_shared else path}.{name}"
+
     scale = (version.get("subresources") or {}).get("scale")
     if scale is not None:
-        _scale(scale, f"{path}.subresources.scale", errors)
-    for at, column in enumerate(version.get("additionalPrinterColumns") or ()):
-        _column(column, f"{path}.additionalPrinterColumns[{at}]", errors)
-    selectable = version.get("selectableFields") or []
+        _scale(scale, f"{path_of('subresources')}.scale", errors)
+    if columns := version.get("additionalPrinterColumns"):
+        place = path_of("additionalPrinterColumns")
+        for at, column in enumerate(columns):
+            _column(column, f"{place}[{at}]", errors)
+    if selectable := version.get("selectableFields"):
+        _selectables(selectable, definition.schema_of(version), path_of("selectableFields"), errors)
+
+
+def _selectables(selectable: list[Object], raw: Object, path: str, errors: ErrorList) -> None:
+    if not raw:
+        errors.invalid(path, "", "may only be set when the version has a schema")
+        return
     if len(selectable) > MAX_SELECTABLE:
-        errors.too_many(f"{path}.selectableFields", len(selectable), MAX_SELECTABLE)
+        errors.too_many(path, len(selectable), MAX_SELECTABLE)
     seen: set[str] = set()
     for at, each in enumerate(selectable):
-        where = f"{path}.selectableFields[{at}].jsonPath"
-        if each.get("jsonPath") in seen:
-            errors.duplicate(where, each["jsonPath"])
-        seen.add(each.get("jsonPath") or "")
-        _selectable(each.get("jsonPath") or "", definition.schema_of(version), where, errors)
+        where, text = f"{path}[{at}].jsonPath", each.get("jsonPath") or ""
+        before = len(errors)
+        _selectable(text, raw, where, errors)
+        if text in seen and len(errors) == before:
+            errors.duplicate(where, text)
+        seen.add(text)
 
 
 def _scale(scale: Object, path: str, errors: ErrorList) -> None:
@@ -240,19 +256,24 @@ def _scale(scale: Object, path: str, errors: ErrorList) -> None:
 def _column(column: Object, path: str, errors: ErrorList) -> None:
     if not column.get("name"):
         errors.required(f"{path}.name")
-    errors.one_of(f"{path}.type", column.get("type"), COLUMN_TYPES)
+    types = f"must be one of {','.join(COLUMN_TYPES)}"
+    if not column.get("type"):
+        errors.required(f"{path}.type", types)
+    elif column["type"] not in COLUMN_TYPES:
+        errors.invalid(f"{path}.type", column["type"], types)
     if column.get("format") and column["format"] not in COLUMN_FORMATS:
-        errors.not_supported(f"{path}.format", column["format"], COLUMN_FORMATS)
-    where = column.get("jsonPath")
+        text = f"must be one of {','.join(COLUMN_FORMATS)}"
+        errors.invalid(f"{path}.format", column["format"], text)
+    where, path = column.get("jsonPath"), f"{path}.JSONPath"
     if not where:
-        errors.required(f"{path}.jsonPath")
-        return
-    try:
-        jsonpath.parse(where)
-        if not where.startswith((".", "[", "{")):
-            raise jsonpath.PathError("must start with a dot")
-    except jsonpath.PathError as error:
-        errors.invalid(f"{path}.jsonPath", where, f"is an invalid json path: {error}")
+        errors.required(path)
+    elif not where.startswith((".", "[", "{")):
+        errors.invalid(path, where, "must be a simple json path starting with .")
+    else:
+        try:
+            jsonpath.parse(where)
+        except jsonpath.PathError as error:
+            errors.invalid(path, where, f"is an invalid json path: {error}")
 
 
 def _selectable(where: str, raw: Object, path: str, errors: ErrorList) -> None:

@@ -6,7 +6,14 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from cluster.machinery.defaulting.values import Object, default, default_zero, items, part
+from cluster.machinery.defaulting.values import (
+    Object,
+    default,
+    default_unset,
+    default_zero,
+    items,
+    part,
+)
 from cluster.machinery.defaulting.volumes import apply_source
 
 FILE_MODE = 0o644
@@ -115,7 +122,7 @@ def _volume(volume: Object) -> None:
         default(volume["image"], "pullPolicy", policy)
     claim = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
     if claim:
-        default(part(claim, "spec"), "volumeMode", "Filesystem")
+        default_unset(part(claim, "spec"), "volumeMode", "Filesystem")
     _projections(volume)
 
 

@@ -13,6 +13,12 @@ def default(obj: Object, name: str, value: Any) -> None:
         obj[name] = value
 
 
+def default_unset(obj: Object, name: str, value: Any) -> None:
+    """Default a pointer to a string. An explicit "" is kept, so that validation rejects it."""
+    if obj.get(name) is None:
+        obj[name] = value
+
+
 def default_zero(obj: Object, name: str, value: Any) -> None:
     """For Go's plain numbers: 0 is absent, too."""
     if not obj.get(name):

@@ -55,7 +55,7 @@ def of_type(
     document["type"] = "object"
     if found.fields:
         document["properties"] = {
-            name: _told(of_field(field, reference), told, name)
+            name: _described(field, reference, told.fields.get(name, "") if told else "")
             for name, field in found.fields.items()
         }
     if found.required:
@@ -67,9 +67,10 @@ def of_type(
     return document
 
 
-def _told(document: dict[str, Any], told: Described | None, name: str) -> dict[str, Any]:
-    text = told.fields.get(name, "") if told else ""
-    return {"description": text, **document} if text else document
+def _described(field: schema.Field, reference: Reference, text: str) -> dict[str, Any]:
+    if text and field.enum and not field.is_list:
+        text += "\n\nPossible enum values:" + "".join(f'\n - `"{each}"`' for each in field.enum)
+    return ({"description": text} if text else {}) | of_field(field, reference)
 
 
 def gvk(group: str, version: str, kind: str) -> dict[str, str]:

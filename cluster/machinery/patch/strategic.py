@@ -94,33 +94,38 @@ def _merge_entry(
 ) -> None:
     if value is None:
         original.pop(name, None)
+    elif name not in original and not order:
+        original[name] = _without_directives(value)
     elif isinstance(value, list) and "merge" in field.patch_strategy.split(","):
         current = original.get(name)
         original[name] = _merge_list(
             current if isinstance(current, list) else [], value, field, order
         )
-    elif name not in original or "replace" in field.patch_strategy.split(","):
+    elif type(original.get(name)) is not type(value):
         original[name] = _without_directives(value)
-    elif isinstance(value, dict) and isinstance(original[name], dict):
+    elif isinstance(value, dict) and "replace" not in field.patch_strategy.split(","):
         original[name] = _merge_map(original[name], value, field.type)
     else:
-        original[name] = _without_directives(value)
+        original[name] = _without_directives(value, keep_nulls=True)
 
 
-def _without_directives(value: Any) -> Any:
-    """A value that is new to the document: no directives, no deleted elements, no nulls."""
+def _without_directives(value: Any, *, keep_nulls: bool = False) -> Any:
+    """Return a value without directives and deleted elements.
+
+    Upstream keeps the nulls in a value that replaces another value or joins an existing list.
+    """
     if isinstance(value, list):
         kept = [v for v in value if not (isinstance(v, dict) and v.get(DIRECTIVE) == "delete")]
-        cleaned = [_without_directives(item) for item in kept]
+        cleaned = [_without_directives(item, keep_nulls=keep_nulls) for item in kept]
         return [v for v, k in zip(cleaned, kept, strict=True) if v or not _only_directive(k)]
     if not isinstance(value, dict):
         return value
     if value.get(DIRECTIVE) == "delete":
         return {}
     return {
-        key: _without_directives(item)
+        key: _without_directives(item, keep_nulls=keep_nulls)
         for key, item in value.items()
-        if item is not None
+        if (keep_nulls or item is not None)
         and key not in (DIRECTIVE, RETAIN_KEYS)
         and not key.startswith((SET_ORDER, DELETE_FROM))
     }
@@ -139,8 +144,7 @@ def _merge_list(
 
 
 def _merge_primitives(original: list[Any], patch: list[Any], order: list[Any] | None) -> list[Any]:
-    merged = list(original)
-    merged.extend(item for item in dict.fromkeys(patch) if item not in original)
+    merged = list(dict.fromkeys([*original, *patch]))
     return interleave(merged, original, patch if order is None else order, lambda item: item)
 
 
@@ -161,7 +165,7 @@ def _merge_keyed(
     """A list of maps that are found again by their merge key."""
     plain, gone, replace = _split_directives(patch, field)
     if replace:
-        return [_without_directives(item) for item in plain]
+        return [_without_directives(item, keep_nulls=True) for item in plain]
     key = _key_of(field)
     if order is not None:
         _check_order([key(item) for item in plain], order, field)
@@ -210,7 +214,7 @@ def _merge_item(merged: list[Any], item: dict[str, Any], field: schema.Field) ->
         if isinstance(candidate, dict) and _key(candidate, field) == wanted:
             merged[at] = _merge_map(candidate, item, field.element)
             return
-    merged.append(_without_directives(item))
+    merged.append(_without_directives(item, keep_nulls=True))
 
 
 def _check_order(keys: Sequence[Any], order: list[Any], field: schema.Field) -> None:

@@ -19,7 +19,13 @@ CALL_BUDGET = 1_000_000.0
 """Of one evaluation of one rule."""
 OBJECT_BUDGET = 10_000_000.0
 """Of all rules on one object."""
-BLOCKING = ("FieldValueRequired", "FieldValueTooLong", "FieldValueTooMany", "FieldValueTypeInvalid")
+BLOCKING = (
+    "FieldValueNotSupported",
+    "FieldValueRequired",
+    "FieldValueTooLong",
+    "FieldValueTooMany",
+    "FieldValueTypeInvalid",
+)
 """An object with such errors is not what the rules' types say."""
 NOT_CHECKED = (
     "some validation rules were not checked because the object was invalid; correct the existing "

@@ -97,10 +97,9 @@ def _host(value: str) -> bool:
 
 def _base64(value: str) -> bool:
     try:
-        base64.b64decode(value, validate=True)
+        return bool(base64.b64decode(value, validate=True))  # Upstream rejects "" too.
     except (binascii.Error, ValueError):
         return False
-    return True
 
 
 def _uuid(version: str) -> Callable[[str], bool]:
@@ -183,3 +182,9 @@ _CHECKS: dict[str, Callable[[str], bool]] = {
     ),
 }
 """By upstream's names; the registry ignores dashes, `date-time` is `datetime`."""
+_NAMES = frozenset(name.replace("-", "") for name in _CHECKS)
+
+
+def is_known(name: str) -> bool:
+    """Return whether upstream validates strings of this format."""
+    return name.replace("-", "") in _NAMES

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.machinery import limits, schema, strict
+from cluster.machinery import limits, omitempty, schema, strict
 from cluster.machinery.meta import Object
 from cluster.machinery.structural.schema import ROOT_FIELDS, Structural, join
 
@@ -60,3 +60,5 @@ class _Pruner:
         self.found.extend(join(path, text[len(prefix) : -1]) for text in unknown)
         if self.drop:
             strict.prune(value, schema.OBJECT_META)
+            if not strict.check_types(value, schema.OBJECT_META):
+                omitempty.drop(value, schema.OBJECT_META)

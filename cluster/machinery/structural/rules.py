@@ -21,6 +21,7 @@ UNSUPPORTED = {
     "definitions": "definitions is not supported",
     "dependencies": "dependencies is not supported",
     "$ref": "$ref is not supported",
+    "$schema": "$schema is not supported",
 }
 JUNCTORS = ("allOf", "anyOf", "oneOf")
 STRUCTURE_ONLY = {

@@ -18,6 +18,8 @@ from cluster.machinery.structural import formats
 from cluster.machinery.structural.schema import Raw, Structural, join
 from cluster.machinery.validation.field import ErrorList
 
+_NO_PATH = "<nil>"
+"""The field that upstream reports for anyOf, oneOf and not."""
 ABSENT: Any = object()
 """There is no old value to compare with."""
 
@@ -27,7 +29,10 @@ def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT)
     _structural(value, node, "", errors, old)
 
 
-def _structural(value: Any, node: Structural, path: str, errors: ErrorList, old: Any) -> None:
+def _structural(
+    value: Any, node: Structural, path: str, errors: ErrorList, old: Any, keyed: str = ""
+) -> None:
+    """`keyed` is the path with map keys in brackets, if it has any. Duplicates are reported so."""
     if old is not ABSENT and _same(old, value):
         return
     if not _value(value, node.raw, path, errors, node):
@@ -37,20 +42,24 @@ def _structural(value: Any, node: Structural, path: str, errors: ErrorList, old:
             child = node.properties.get(name) or node.additional
             if child is not None and not (node.root and name == "metadata"):
                 before = old.get(name, ABSENT) if isinstance(old, dict) else ABSENT
-                _structural(item, child, join(path, name), errors, before)
+                below = f"{keyed or path}[{name}]" if child is node.additional else ""
+                below = below or (keyed and f"{keyed}.{name}")
+                _structural(item, child, join(path, name), errors, before, below)
     elif isinstance(value, list):
-        _list(value, node, path, errors, old)
+        _list(value, node, path, errors, old, keyed)
 
 
-def _list(value: list[Any], node: Structural, path: str, errors: ErrorList, old: Any) -> None:
+def _list(
+    value: list[Any], node: Structural, path: str, errors: ErrorList, old: Any, keyed: str
+) -> None:
     if node.list_type in ("set", "map"):
-        _unique(value, node, path, errors)
+        _unique(value, node, keyed or path, errors)
     if node.items is None:
         return
     before = by_keys(old, node) if node.list_type == "map" and isinstance(old, list) else {}
     for at, item in enumerate(value):
         earlier = before.get(key_of(item, node), ABSENT) if before else ABSENT
-        _structural(item, node.items, f"{path}[{at}]", errors, earlier)
+        _structural(item, node.items, f"{path}[{at}]", errors, earlier, keyed and f"{keyed}[{at}]")
 
 
 def key_of(item: Any, node: Structural) -> bytes:
@@ -181,7 +190,7 @@ def _string(value: str, raw: Raw, path: str, errors: ErrorList) -> None:
         errors.invalid(path, value, f"{path} in body should match '{pattern}'")
     wanted = raw.get("format")
     if wanted and not formats.holds(wanted, value):
-        errors.invalid(
+        errors.type_invalid(
             path, value, f"{path} in body must be of type {wanted}: {formats.quoted(value)}"
         )
 
@@ -238,7 +247,7 @@ def _junctors(value: Any, raw: Raw, path: str, errors: ErrorList) -> None:
     subject = f'"{path}"'
     any_of = [_errors(value, each, path) for each in raw.get("anyOf") or ()]
     if any_of and all(any_of):
-        errors.invalid(path, shown(value), f"{subject} must validate at least one schema (anyOf)")
+        errors.invalid(_NO_PATH, "", f"{subject} must validate at least one schema (anyOf)")
         best: ErrorList = min(any_of, key=len)
         errors.extend(best)
     one_of = [_errors(value, each, path) for each in raw.get("oneOf") or ()]
@@ -246,12 +255,12 @@ def _junctors(value: Any, raw: Raw, path: str, errors: ErrorList) -> None:
     if one_of and count != 1:
         found = "Found none valid" if not count else f"Found {count} valid alternatives"
         text = f"{subject} must validate one and only one schema (oneOf). {found}"
-        errors.invalid(path, shown(value), text)
+        errors.invalid(_NO_PATH, "", text)
         closest: ErrorList = min(one_of, key=len)
         errors.extend([] if count else closest)
     forbidden = raw.get("not")
     if forbidden is not None and not _errors(value, forbidden, path):
-        errors.invalid(path, shown(value), f"{subject} must not validate the schema (not)")
+        errors.invalid(_NO_PATH, "", f"{subject} must not validate the schema (not)")
 
 
 def shown(value: Any) -> Any:

@@ -37,7 +37,7 @@ def validate_update(new: Object, old: Object, *, subresource: str = "") -> list[
     resize and binding.
     """
     errors = ErrorList()
-    errors.made_worse(metadata.validate, new, old)
+    errors.made_worse(metadata.validate_changed, new, old)
     metadata.validate_update(new, old, errors)
     kind = builtin.find(new)
     if kind.validate_write is not None:

@@ -26,7 +26,7 @@ def _short(value: Any) -> str:
 
 
 def _places(old: Any, new: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
-    if (old or None) == (new or None):
+    if old == new or (old in (None, []) and new in (None, [])):
         return
     if isinstance(old, dict) and isinstance(new, dict):
         for name in sorted(old.keys() | new.keys()):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.machinery import resources
+from cluster.machinery.codec import json_codec
 from cluster.machinery.validation import formats
 from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object
 
@@ -21,14 +22,17 @@ _NAME_FORMATS: dict[str, Callable[[str], list[str]]] = {
     "ClusterRoleBinding": formats.path_segment,
     "StatefulSet": formats.label,
     "APIService": formats.path_segment,
-    "IPAddress": formats.path_segment,
+    "IPAddress": formats.canonical_ip,
+    "PodDisruptionBudget": formats.path_segment,
 }
-_STANDARD_FINALIZERS = {"kubernetes", "orphan", "foregroundDeletion"}
+STANDARD_FINALIZERS = {"kubernetes", "orphan", "foregroundDeletion"}
 _ANY_FINALIZERS = {
     "apiextensions.k8s.io",
     "apiregistration.k8s.io",
     "admissionregistration.k8s.io",
     "coordination.k8s.io",
+    "node.k8s.io",
+    "policy",
 }
 _MAX_NAME = {"CronJob": 52}
 
@@ -48,6 +52,15 @@ def validate(obj: Object, errors: ErrorList) -> None:
     if meta.get("finalizers"):
         _finalizers(obj, meta["finalizers"], errors)
     errors.not_negative("metadata.generation", meta.get("generation"))
+
+
+def validate_changed(obj: Object, errors: ErrorList) -> None:
+    """Apply the rules for an update, after which `generateName` has no effect."""
+    meta = obj.get("metadata") or {}
+    if prefix := meta.get("generateName"):
+        errors.all_invalid("metadata.generateName", prefix, formats.path_segment(f"{prefix}a"))
+        obj = {**obj, "metadata": {**meta, "generateName": ""}}
+    validate(obj, errors)
 
 
 def _names(meta: Object, kind: str, errors: ErrorList) -> None:
@@ -133,14 +146,14 @@ def _finalizers(obj: Object, finalizers: list[str], errors: ErrorList) -> None:
         detail = "finalizer orphan and foregroundDeletion cannot be both set"
         errors.invalid(path, finalizers, detail)
     own = resources.for_kind(obj.get("apiVersion", ""), obj.get("kind", ""))
-    if own is not None and own.group not in _ANY_FINALIZERS:
+    if own is not None and own.group not in _ANY_FINALIZERS and own.group_kind != "Event":
         for at, finalizer in enumerate(finalizers):
             standard_finalizer(finalizer, f"{path}[{at}]", errors)
 
 
 def standard_finalizer(name: str, path: str, errors: ErrorList) -> None:
     """Bare names are those of Kubernetes alone."""
-    if "/" not in name and name not in _STANDARD_FINALIZERS:
+    if "/" not in name and name not in STANDARD_FINALIZERS:
         detail = "name is neither a standard finalizer name nor is it fully qualified"
         errors.invalid(path, name, detail)
 
@@ -170,5 +183,5 @@ def immutable(new: Object, old: Object, path: str, errors: ErrorList) -> None:
     before: Any = old
     for step in path.split("."):
         after, before = (after or {}).get(step), (before or {}).get(step)
-    if after != before:
+    if not json_codec.same(after, before):
         errors.invalid(path, after, IMMUTABLE)

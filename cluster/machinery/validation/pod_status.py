@@ -98,6 +98,6 @@ def _addresses(status: Object, before: Object, name: str, errors: ErrorList) -> 
     for at, address in enumerate(found):
         if address not in known:
             errors.all_invalid(f"{path}[{at}]", address, formats.ip_address(address))
-    if len(found) > 1 and sorted(":" in address for address in found) != [False, True]:
+    if len(found) > 1 and sorted(":" in address for address in found if address) != [False, True]:
         detail = "may specify no more than one IP for each IP family"
         errors.invalid(path, status[name], detail)

@@ -8,8 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from cluster.machinery import schema
+from cluster.machinery.scale import at
 from cluster.machinery.validation import formats
-from cluster.machinery.warnings import networking, others, pods, storage, workloads
+from cluster.machinery.warnings import (
+    custom_resources,
+    networking,
+    others,
+    pods,
+    storage,
+    workloads,
+)
 from cluster.machinery.warnings.found import Found, Object
 
 _Rule = Callable[[Object, Found], None]
@@ -20,7 +29,13 @@ _REGISTERED = {
     "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding",
     "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding",
 }  # fmt: skip
-_ON_CREATE_ONLY = {"Pod", "Ingress", "ResourceQuota", *_REGISTERED}
+_ON_CREATE_ONLY = {"Pod", "Ingress", "ResourceQuota"}
+_ON_CHANGE_ONLY = {
+    **dict.fromkeys((*_NAMES_PODS, "StatefulSet", "PodTemplate"), ("metadata", "generation")),
+    "DaemonSet": ("spec", "template"),
+    "CSIDriver": ("spec", "tokenRequests"),
+}
+"""An update of these kinds gets warnings only if this field changes."""
 
 _RULES: dict[tuple[str, str], _Rule] = {
     ("v1", "Pod"): pods.of_pod,
@@ -55,21 +70,27 @@ _RULES: dict[tuple[str, str], _Rule] = {
 
 
 def of(new: Object, old: Object | None = None) -> list[str]:
-    """Of an object that is created, or takes the place of `old`: none if that said the same."""
+    """Return the warnings for an object that is created or that replaces `old`."""
     kind = new.get("kind", "")
+    if schema.type_for(new.get("apiVersion", ""), kind) is None:
+        return custom_resources.of_finalizers(new, old)
+    if kind == "CustomResourceDefinition":
+        return custom_resources.of_definition(new, old)
     rule = _RULES.get((new.get("apiVersion", ""), kind))
-    if rule is None or (old is not None and (kind in _ON_CREATE_ONLY or _same(new, old))):
+    if rule is None or (old is not None and not _warns_on_update(new, old)):
         return []
     found = Found()
     if old is None:
         _name(new, kind, found)
     rule(new, found)
+    if old is None and new.get("addressType") == "FQDN":
+        found.add("spec.addressType", "FQDN endpoints are deprecated")
     return found
 
 
-def _same(new: Object, old: Object) -> bool:
-    """Labels and the like are changed without a word about the rest."""
-    return {**new, "metadata": None} == {**old, "metadata": None}
+def _warns_on_update(new: Object, old: Object) -> bool:
+    path = _ON_CHANGE_ONLY.get(new["kind"])
+    return at(new, path) != at(old, path) if path else new["kind"] not in _ON_CREATE_ONLY
 
 
 def _name(obj: Object, kind: str, found: Found) -> None:

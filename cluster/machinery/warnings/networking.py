@@ -78,9 +78,7 @@ def of_endpoints(endpoints: Object, found: Found) -> None:
 
 def of_slice(slice_: Object, found: Found) -> None:
     """Addresses."""
-    if slice_.get("addressType") == "FQDN":
-        found.add("spec.addressType", "FQDN endpoints are deprecated")
-    elif not _is_managed(slice_, _MANAGED_SLICES):
+    if slice_.get("addressType") != "FQDN" and not _is_managed(slice_, _MANAGED_SLICES):
         for at, endpoint in enumerate(slice_.get("endpoints") or ()):
             for index, value in enumerate(endpoint.get("addresses") or ()):
                 addresses.address(value, f"endpoints[{at}].addresses[{index}]", found)

@@ -40,12 +40,12 @@ def test_claims_for_administration_are_refused_where_the_namespace_is_not_for_it
     code, answer = api.json("POST", f"{where}/resourceclaims", body)
     assert (code, answer["reason"]) == (422, "Invalid")
     (cause,) = answer["details"]["causes"]
-    assert cause["field"] == "spec.devices.requests[1].exactly.adminAccess"
+    assert cause["field"] == "spec.devices.requests[1].adminAccess"
     assert f"requires the `{LABEL}: true` label" in cause["message"]
     template = {"metadata": {"name": "t"}, "spec": {"spec": claim(admin=True)}}
     code, answer = api.json("POST", f"{where}/resourceclaimtemplates", template)
     (cause,) = answer["details"]["causes"]
-    assert cause["field"] == "spec.spec.devices.requests[1].exactly.adminAccess"
+    assert cause["field"] == "spec.devices.requests[1].adminAccess"
     body["spec"] = claim(admin=False)
     assert api.json("POST", f"{where}/resourceclaims", body)[0] == 201
 

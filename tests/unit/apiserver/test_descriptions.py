@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cluster.apiserver.descriptions import Descriptions
 from cluster.machinery import schema
+from cluster.machinery.openapi import schemas
 
 UNTOLD = {"kind", "apiVersion"}
 """Upstream says the same of them everywhere; the models leave that out of small types."""
@@ -31,3 +32,9 @@ def test_texts_keep_their_paragraphs_and_lose_their_line_ends() -> None:
 
 def test_types_of_other_groups_have_no_text() -> None:
     assert Descriptions().of("example.com.v1.Widget").text == ""
+
+
+def test_the_description_of_an_enumeration_lists_its_values() -> None:
+    found = schemas.of_type("k8s.io.api.apps.v1.DeploymentStrategy", str, Descriptions().of)
+    listed = 'Possible enum values:\n - `"Recreate"`\n - `"RollingUpdate"`'
+    assert found["properties"]["type"]["description"].endswith(listed)

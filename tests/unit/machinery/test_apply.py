@@ -382,11 +382,12 @@ def test_a_port_without_a_protocol_is_keyed_as_tcp() -> None:
 
 
 def test_an_item_without_keys_and_a_repeated_one_are_refused() -> None:
-    for containers in ([{"image": "i"}], [{"name": "c"}, {"name": "c"}]):
-        wrong = copy.deepcopy(DEPLOYMENT)
-        wrong["spec"]["template"]["spec"]["containers"] = containers
-        with pytest.raises(ValueError, match=r"omits all key fields|duplicate entries"):
-            applied(None, wrong, APPS, BUILTIN, force=False)
+    wrong = copy.deepcopy(DEPLOYMENT)
+    wrong["spec"]["template"]["spec"]["containers"] = [{"name": "c"}, {"name": "c"}]
+    with pytest.raises(ValueError, match="duplicate entries"):
+        applied(None, wrong, APPS, BUILTIN, force=False)
+    with pytest.raises(ValueError, match="omits all key fields"):
+        put(None, {"parts": [{}]}, "me")
 
 
 def test_items_keep_the_appliers_order_and_others_stay_behind_their_neighbours() -> None:
@@ -401,6 +402,7 @@ def test_before_the_first_apply_everything_belongs_to_who_came_before() -> None:
         put(live, {"one": "c"}, "me", force=False)
     after = put(live, {"one": "a"}, "me", force=False)
     assert owned(after, "before-first-apply", "Update") == {
+        ("f:spec",),
         ("f:spec", "f:one"),
         ("f:spec", "f:two"),
     }

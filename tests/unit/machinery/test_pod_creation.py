@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cluster.machinery import defaulting
 from cluster.machinery.builtin import find
 from cluster.machinery.strategy import Strategy
 
@@ -60,7 +61,7 @@ def test_the_address_of_a_pod_is_the_first_of_its_addresses() -> None:
         ({"podIP": "127.0.0.3", "podIPs": [{"ip": "127.0.0.2"}, {"ip": "::1"}]}, "127.0.0.3"),
     ):
         new = {**old, "metadata": dict(old["metadata"]), "status": given}
-        strategy(new).prepare_status(new, old)
+        defaulting.apply(new)
         assert new["status"]["podIP"] == first
         assert new["status"]["podIPs"] == [{"ip": first}]
 

@@ -168,8 +168,9 @@ def test_a_structural_schema_is_accepted(schema: Any) -> None:
         (TEXT | {"enum": ["a", "b"]}, "c", ("x", "NotSupported", 'Unsupported value: "c": '
          'supported '
                                             'values: "a", "b"')),
-        (TEXT | {"format": "date-time"}, "now", ("x", "Invalid", 'Invalid value: "now": x in body '
-                                                 'must be of type date-time: "now"')),
+        (TEXT | {"format": "date-time"}, "now", (
+            "x", "TypeInvalid", 'Invalid value: "now": x in body must be of type date-time: '
+            '"now"')),
         ({"type": "array", "items": INT, "maxItems": 1}, [1, 2], (
             "x", "TooMany", "Too many: 2: must have at most 1 item")),
         ({"type": "array", "items": INT, "minItems": 1}, [], (
@@ -187,14 +188,14 @@ def test_a_structural_schema_is_accepted(schema: Any) -> None:
         ({"x-kubernetes-int-or-string": True}, 1.5, (
             "x", "TypeInvalid", "Invalid value: 1.5: x in body must be of type integer,string: "
             '"number"')),
-        (INT | {"not": {"enum": [5]}}, 5, ("x", "Invalid", 'Invalid value: 5: "x" must not '
-         'validate '
-                                           "the schema (not)")),
+        (INT | {"not": {"enum": [5]}}, 5, (
+            "<nil>", "Invalid", 'Invalid value: "": "x" must not validate the schema (not)')),
         (INT | {"oneOf": [{"minimum": 1}, {"minimum": 2}]}, 3, (
-            "x", "Invalid", 'Invalid value: 3: "x" must validate one and only one schema (oneOf). '
-            "Found 2 valid alternatives")),
+            "<nil>", "Invalid", 'Invalid value: "": "x" must validate one and only one schema '
+            "(oneOf). Found 2 valid alternatives")),
         (INT | {"anyOf": [{"minimum": 5}, {"maximum": 1}]}, 3, (
-            "x", "Invalid", 'Invalid value: 3: "x" must validate at least one schema (anyOf)')),
+            "<nil>", "Invalid", 'Invalid value: "": "x" must validate at least one schema '
+            "(anyOf)")),
         (INT | {"allOf": [{"minimum": 5}]}, 3, ("x", "Invalid", "Invalid value: 3: x in body "
          "should "
                                                 "be greater than or equal to 5")),

@@ -87,8 +87,9 @@ def test_names_that_hosts_cannot_have_are_told_on_creation() -> None:
     assert text.startswith("metadata.name: this is used in Pod names and hostnames, which can")
 
 
-def test_an_update_that_changes_nothing_of_it_is_quiet() -> None:
-    old = service(clusterIP="None", sessionAffinity="ClientIP")
+def test_an_update_of_a_workload_is_quiet_unless_its_generation_changes() -> None:
+    template = {"spec": TEMPLATE["spec"] | {"imagePullSecrets": [{"name": ""}]}}
+    old = make("apps/v1", "Deployment", {"template": template})
     labelled = old | {"metadata": old["metadata"] | {"labels": {"a": "b"}}}
     assert warnings.of(labelled, old) == []
-    assert len(warnings.of(service(clusterIP="None", sessionAffinity="ClientIP", x=1), old)) == 1
+    assert warnings.of(old | {"metadata": old["metadata"] | {"generation": 2}}, old)

@@ -1,0 +1,58 @@
+"""Warnings about custom resources and their definitions. An update only gets new warnings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cluster.machinery.structural import formats
+from cluster.machinery.validation.metadata import STANDARD_FINALIZERS
+from cluster.machinery.warnings.found import MAX_WARNINGS, Found, Object
+
+_NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
+
+
+def of_finalizers(new: Object, old: Object | None) -> list[str]:
+    """Warn about finalizer names without a domain."""
+    found = Found()
+    if finalizers := new["metadata"].get("finalizers"):
+        known = (old["metadata"].get("finalizers") if old else None) or ()
+        for name in sorted(set(finalizers).difference(known, STANDARD_FINALIZERS)):
+            if "/" not in name:
+                path = " including a path (/)" if "." in name else ""
+                found.add(
+                    "metadata.finalizers",
+                    f'"{name}": prefer a domain-qualified finalizer name{path} to avoid accidental '
+                    "conflicts with other finalizer writers",
+                )
+    return found
+
+
+def of_definition(new: Object, old: Object | None) -> list[str]:
+    """Warn about formats that validation ignores."""
+    known = set(_unrecognized_formats(old or {}))
+    names = [name for name in dict.fromkeys(_unrecognized_formats(new)) if name not in known]
+    return [f'unrecognized format "{name}"' for name in names[:MAX_WARNINGS]]
+
+
+def _unrecognized_formats(definition: Object) -> Iterator[str]:
+    versions = (definition.get("spec") or {}).get("versions") or ()
+    pending = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
+    while pending:
+        node = pending.pop()
+        if not isinstance(node, dict):
+            continue
+        name = node.get("format")
+        if (
+            isinstance(name, str)
+            and name
+            and not _is_recognized(name, node.get("type") or "string")
+        ):
+            yield name
+        pending += [node.get(keyword) for keyword in ("items", "additionalProperties", "not")]
+        pending += (node.get("properties") or {}).values()
+        for keyword in ("allOf", "anyOf", "oneOf"):
+            pending += node.get(keyword) or ()
+
+
+def _is_recognized(name: str, type_: str) -> bool:
+    return formats.is_known(name) if type_ == "string" else name in _NUMBER_FORMATS.get(type_, ())

@@ -1,0 +1,334 @@
+"""Differences that `scripts/fuzz differential` found. Expected values are kube-apiserver 1.36's."""
+
+from __future__ import annotations
+
+import itertools
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from api_fixture import RunningApi
+from patience import eventually
+
+from cluster.machinery.apply import elements, sets
+
+Object = dict[str, Any]
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+CONTAINERS = [{"name": "a", "image": "a"}]
+TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": CONTAINERS}}
+WORKLOAD = {"selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}
+JOB = {"template": {"spec": {"containers": CONTAINERS, "restartPolicy": "Never"}}}
+OWNER = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": "1"}
+STRING, INTEGER = {"type": "string"}, {"type": "integer"}
+KINDS = {
+    "Box": ("ex.test/v1", "boxes"),
+    "ConfigMap": ("v1", "configmaps"),
+    "CronJob": ("batch/v1", "cronjobs"),
+    "Deployment": ("apps/v1", "deployments"),
+    "EndpointSlice": ("discovery.k8s.io/v1", "endpointslices"),
+    "Job": ("batch/v1", "jobs"),
+    "Lease": ("coordination.k8s.io/v1", "leases"),
+    "Pod": ("v1", "pods"),
+    "PodDisruptionBudget": ("policy/v1", "poddisruptionbudgets"),
+    "ResourceClaim": ("resource.k8s.io/v1", "resourceclaims"),
+    "Service": ("v1", "services"),
+    "ServiceAccount": ("v1", "serviceaccounts"),
+    "StatefulSet": ("apps/v1", "statefulsets"),
+}
+PATCHES = {
+    "json": "json-patch+json",
+    "merge": "merge-patch+json",
+    "strategic": "strategic-merge-patch+json",
+    "apply": "apply-patch+yaml",
+}
+_numbers = itertools.count()
+
+
+def struct(**properties: Any) -> Object:
+    return {"type": "object", "properties": properties}
+
+
+def box_definition(plural: str = "boxes", **properties: Any) -> Object:
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    version = {"served": True, "schema": {"openAPIV3Schema": struct(**properties)}}
+    version["subresources"] = {"status": {}, "scale": scale}
+    versions = [version | {"name": name, "storage": name == "v1"} for name in ("v1", "v2")]
+    names = {"plural": plural, "kind": plural[:-2].title()}
+    spec = {"group": "ex.test", "scope": "Namespaced", "names": names, "versions": versions}
+    return {"metadata": {"name": f"{plural}.ex.test"}, "spec": spec}
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
+    gates = {"MaxUnavailableStatefulSet": False}
+    running = RunningApi(tmp_path_factory.mktemp("api"), feature_gates=gates)
+    numbers = {"type": "array", "items": INTEGER, "x-kubernetes-list-type": "set"}
+    spec = struct(
+        replicas=INTEGER,
+        note=STRING,
+        data=STRING | {"format": "byte"},
+        source=struct(a=STRING, b=STRING) | {"oneOf": [{"required": ["a"]}, {"required": ["b"]}]},
+        groups={"type": "object", "additionalProperties": numbers},
+        template=struct(metadata=struct(labels={"type": "object"})),
+        free={"x-kubernetes-preserve-unknown-fields": True},
+    )
+    try:
+        definition = box_definition(spec=spec, status=struct(replicas=INTEGER))
+        assert running.json("POST", DEFINITIONS, definition)[0] == 201
+        accounts = "/api/v1/namespaces/default/serviceaccounts"
+        running.json("POST", accounts, {"metadata": {"name": "default"}})
+        eventually(lambda: running.json("GET", "/apis/ex.test/v2/boxes")[0] == 200)
+        yield running
+    finally:
+        running.close()
+
+
+class Subject:
+    """One object with a unique name. Each request sets `code`, `body` and `warnings`."""
+
+    def __init__(self, api: RunningApi, kind: str) -> None:
+        self.api, self.kind, self.name = api, kind, f"o{next(_numbers)}"
+        self.version, self._plural = KINDS[kind]
+
+    def send(self, method: str, suffix: str, body: Any = None, type_: str = "json") -> Subject:
+        root = "apis" if "/" in self.version else "api"
+        path = f"/{root}/{self.version}/namespaces/default/{self._plural}{suffix}"
+        data = None if body is None else json.dumps(body).encode()
+        self.code, headers, text = self.api.raw(
+            method, path, data, {"Content-Type": f"application/{type_}"}
+        )
+        self.body, self.warnings = json.loads(text), headers.get("warning", "")
+        return self
+
+    def manifest(self, metadata: Object | None = None, **fields: Any) -> Object:
+        head = {"apiVersion": self.version, "kind": self.kind}
+        return head | {"metadata": {"name": self.name, **(metadata or {})}, **fields}
+
+    def create(self, **fields: Any) -> Subject:
+        return self.send("POST", "?fieldManager=creator", self.manifest(**fields))
+
+    def patch(self, type_: str, body: Any, subresource: str = "", by: str = "patcher") -> Subject:
+        suffix = f"/{self.name}{subresource}?fieldManager={by}"
+        return self.send("PATCH", suffix, body, PATCHES[type_])
+
+    def apply(self, by: str, subresource: str = "", **fields: Any) -> Subject:
+        return self.patch("apply", self.manifest(**fields), subresource, by)
+
+    def get(self) -> Subject:
+        return self.send("GET", f"/{self.name}")
+
+    def owned(self, manager: str) -> set[str]:
+        entries = [e for e in self.body["metadata"]["managedFields"] if e["manager"] == manager]
+        return {elements.display(path) for e in entries for path in sets.paths(e["fieldsV1"])}
+
+    @property
+    def causes(self) -> list[str]:
+        return [f"{c['field']} {c['reason']}" for c in self.body["details"]["causes"]]
+
+
+# -- what Go serializes --------------------------------------------------------------------------
+
+
+def test_a_json_patch_finds_the_structs_that_go_always_serializes(api: RunningApi) -> None:
+    cron = Subject(api, "CronJob").create(spec={"schedule": "@daily", "jobTemplate": {"spec": JOB}})
+    assert cron.body["spec"]["jobTemplate"]["metadata"] == {}
+    path = "/spec/jobTemplate/spec/template/metadata/annotations"
+    assert cron.patch("json", [{"op": "add", "path": path, "value": {"a": "b"}}]).code == 200
+
+
+def test_timestamps_are_stored_in_utc(api: RunningApi) -> None:
+    lease = Subject(api, "Lease").create(spec={"renewTime": "2020-01-01T02:00:00.000001+02:00"})
+    assert lease.body["spec"]["renewTime"] == "2020-01-01T00:00:00.000001Z"
+    status = {"status": {"disruptedPods": {"a": "2020-01-01T00:00:00.5Z"}}}
+    budget = Subject(api, "PodDisruptionBudget").create().patch("merge", status, "/status")
+    assert budget.body["status"]["disruptedPods"] == {"a": "2020-01-01T00:00:00Z"}
+
+
+def test_resource_lists_are_rounded_up_to_thousandths(api: RunningApi) -> None:
+    container = CONTAINERS[0] | {"resources": {"limits": {"cpu": "0.0001"}}}
+    pod = Subject(api, "Pod").create(spec={"containers": [container]})
+    assert pod.body["spec"]["containers"][0]["resources"]["limits"] == {"cpu": "1m"}
+
+
+def test_an_empty_string_in_a_pointer_field_is_not_defaulted(api: RunningApi) -> None:
+    job = Subject(api, "Job").create(spec=JOB | {"completionMode": ""})
+    assert job.causes == ["spec.completionMode FieldValueNotSupported"]
+
+
+def test_fields_of_disabled_features_are_dropped(api: RunningApi) -> None:
+    container = CONTAINERS[0] | {"lifecycle": {"stopSignal": "SIGUSR1"}}
+    spec = WORKLOAD | {"template": TEMPLATE | {"spec": {"containers": [container]}}}
+    spec["updateStrategy"] = {"rollingUpdate": {"maxUnavailable": 2}}
+    stored = Subject(api, "StatefulSet").create(spec=spec).body["spec"]
+    assert stored["updateStrategy"]["rollingUpdate"] == {"partition": 0}
+    assert stored["template"]["spec"]["containers"][0]["lifecycle"] == {}
+
+
+# -- managedFields and apply ---------------------------------------------------------------------
+
+
+def test_a_creator_owns_what_differs_from_the_empty_object(api: RunningApi) -> None:
+    owned = Subject(api, "Deployment").create(spec=WORKLOAD).owned("creator")
+    assert ".spec.strategy.type" in owned
+    assert not owned & {".spec", ".spec.strategy", ".spec.template.spec"}
+    box = Subject(api, "Box").create(spec={"note": "a"})
+    assert box.owned("creator") == {".spec", ".spec.note"}
+
+
+def test_an_applied_null_is_owned_and_conflicts(api: RunningApi) -> None:
+    lease = Subject(api, "Lease").apply("one", spec={"holderIdentity": None})
+    assert lease.owned("one") == {".spec.holderIdentity"}
+    lease.patch("merge", {"spec": {"holderIdentity": "a"}})
+    assert lease.apply("one", spec={"holderIdentity": None}).code == 409
+
+
+def test_an_applied_null_is_invalid_in_a_custom_resource(api: RunningApi) -> None:
+    box = Subject(api, "Box").apply("one", spec={"template": {"metadata": None}})
+    assert box.causes == ["spec.template.metadata FieldValueTypeInvalid"]
+    assert box.create(spec={"template": {"metadata": None}}).body["spec"] == {"template": {}}
+
+
+def test_an_apply_needs_metadata_only_to_create(api: RunningApi) -> None:
+    subject = Subject(api, "ConfigMap")
+    config = subject.manifest(data={"a": "b"}) | {"metadata": None}
+    assert subject.patch("apply", config).code == 400
+    assert subject.create().patch("apply", config).body["data"] == {"a": "b"}
+
+
+def test_an_apply_keeps_a_field_that_is_owned_through_another_version(api: RunningApi) -> None:
+    box = Subject(api, "Box").apply("one", spec={"note": "a", "replicas": 1})
+    box.version = "ex.test/v2"
+    box.apply("two", spec={"note": "a"})
+    box.version = "ex.test/v1"
+    assert box.apply("one", spec={}).body["spec"] == {"note": "a"}
+
+
+def test_an_apply_keeps_duplicate_items_that_it_does_not_name(api: RunningApi) -> None:
+    env = [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]
+
+    def spec(variables: list[Object]) -> Object:
+        containers = [CONTAINERS[0] | {"env": variables}]
+        return WORKLOAD | {"template": TEMPLATE | {"spec": {"containers": containers}}}
+
+    deployment = Subject(api, "Deployment").create(spec=spec(env))
+    stored = deployment.apply("one", spec=spec([{"name": "B"}])).body["spec"]["template"]["spec"]
+    assert stored["containers"][0]["env"] == [*env, {"name": "B"}]
+
+
+def test_a_status_writer_owns_the_labels_that_it_may_change(api: RunningApi) -> None:
+    change = {"metadata": {"labels": {"a": "b"}}, "status": {"podIP": "192.0.2.1"}}
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    owned = pod.patch("merge", change, "/status").owned("patcher")
+    assert {".metadata.labels.a", ".status.podIPs"} <= owned
+
+
+def test_scaling_takes_over_only_replicas_that_have_an_owner(api: RunningApi) -> None:
+    deployment = Subject(api, "Deployment").apply("one", spec=WORKLOAD)
+    deployment.patch("merge", {"spec": {"replicas": 2}}, "/scale")
+    assert deployment.get().owned("patcher") == set()
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 3}}
+    assert "before-first-apply" in deployment.patch("apply", scale, "/scale").body["message"]
+    assert deployment.patch("merge", {"spec": {"replicas": 0}}, "/scale").body["spec"] == {}
+
+
+# -- updates, patches and deletions --------------------------------------------------------------
+
+
+def test_a_strategic_patch_copies_a_new_list_without_merging(api: RunningApi) -> None:
+    owners = [OWNER, OWNER | {"name": "b"}]
+    subject = Subject(api, "ConfigMap").create()
+    subject.patch("strategic", {"metadata": {"ownerReferences": owners}})
+    assert subject.body["metadata"]["ownerReferences"] == owners
+
+
+def test_repeated_owner_references_are_removed_with_a_warning(api: RunningApi) -> None:
+    subject = Subject(api, "ConfigMap").create(metadata={"ownerReferences": [OWNER, OWNER]})
+    assert subject.body["metadata"]["ownerReferences"] == [OWNER]
+    assert "duplicate UID(s) observed: 1" in subject.warnings
+
+
+def test_an_update_needs_the_name_and_may_change_generate_name(api: RunningApi) -> None:
+    subject = Subject(api, "ConfigMap").create()
+    assert subject.send("PUT", f"/{subject.name}", {"metadata": {}}).code == 400
+    subject.patch("merge", {"metadata": {"generateName": "a-", "namespace": None}})
+    assert subject.body["metadata"]["generateName"] == "a-"
+
+
+def test_false_in_place_of_an_unset_pointer_is_a_change_of_a_pod(api: RunningApi) -> None:
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    pod.patch("merge", {"spec": {"shareProcessNamespace": False}})
+    assert pod.causes == ["spec FieldValueForbidden"]
+
+
+def test_a_deletion_returns_the_objects_that_upstream_returns(api: RunningApi) -> None:
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    assert pod.send("DELETE", f"/{pod.name}").body["metadata"]["deletionGracePeriodSeconds"] == 0
+    assert pod.get().code == 404
+    claim = Subject(api, "ResourceClaim").create()
+    assert claim.send("DELETE", f"/{claim.name}").body["kind"] == "ResourceClaim"
+
+
+def test_an_update_creates_a_service(api: RunningApi) -> None:
+    service = Subject(api, "Service")
+    manifest = service.manifest(spec={"ports": [{"port": 80}], "externalName": "a"})
+    assert service.send("PUT", f"/{service.name}", manifest).code == 201
+    assert "externalName is ignored" in service.patch("merge", {}).warnings
+
+
+def test_a_service_account_keeps_only_the_names_of_its_secrets(api: RunningApi) -> None:
+    account = Subject(api, "ServiceAccount").create(secrets=[{"name": "a", "kind": "Secret"}])
+    assert account.body["secrets"] == [{"name": "a"}]
+
+
+def test_the_generation_of_an_endpoint_slice_counts_labels(api: RunningApi) -> None:
+    slice_ = Subject(api, "EndpointSlice").create(addressType="IPv4")
+    slice_.patch("merge", {"metadata": {"labels": {"a": "b"}}})
+    assert slice_.body["metadata"]["generation"] == 2
+
+
+# -- custom resources ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("spec", "cause"),
+    [
+        ({"replicas": -1}, ".spec.replicas FieldValueInvalid"),
+        ({"data": ""}, "spec.data FieldValueTypeInvalid"),
+        ({"source": {"a": "", "b": ""}}, "<nil> FieldValueInvalid"),
+        ({"groups": {"g": [1, 1]}}, "spec.groups[g][1] FieldValueDuplicate"),
+    ],
+)
+def test_the_causes_of_a_custom_resource(api: RunningApi, spec: Object, cause: str) -> None:
+    assert Subject(api, "Box").create(spec=spec).causes == [cause]
+
+
+def test_true_in_place_of_one_is_a_change(api: RunningApi) -> None:
+    box = Subject(api, "Box").create(spec={"free": {"a": 1}})
+    box.patch("merge", {"spec": {"free": {"a": True}}}).get()
+    assert box.body["spec"]["free"]["a"] is True
+    assert (box.body["metadata"]["generation"], box.owned("patcher")) == (2, {".spec.free.a"})
+
+
+def test_a_scale_patch_must_set_missing_replicas(api: RunningApi) -> None:
+    box = Subject(api, "Box").create()
+    assert box.patch("merge", {}, "/scale").code == 400
+    assert box.patch("strategic", {"spec": {"replicas": 0}}, "/scale").code == 415
+    assert box.patch("merge", {"spec": {"replicas": 0}}, "/scale").code == 200
+
+
+def test_a_new_finalizer_without_a_domain_gets_a_warning(api: RunningApi) -> None:
+    box = Subject(api, "Box").create(metadata={"finalizers": ["plain"]})
+    assert "prefer a domain-qualified finalizer name" in box.warnings
+    assert not box.patch("merge", {"spec": {"note": "a"}}).warnings
+
+
+def test_an_unrecognized_format_gets_a_warning(api: RunningApi) -> None:
+    formats = {"a": INTEGER | {"format": "uint32"}, "b": STRING | {"format": "date-time"}}
+    body = json.dumps(box_definition("foxes", **formats)).encode()
+    _, headers, _ = api.raw("POST", f"{DEFINITIONS}?dryRun=All", body)
+    assert headers["warning"] == '299 - "unrecognized format \\"uint32\\""'
+
+
+def test_a_list_of_custom_resources_has_an_empty_continue_token(api: RunningApi) -> None:
+    assert api.json("GET", "/apis/ex.test/v1/boxes")[1]["metadata"]["continue"] == ""
