@@ -1,0 +1,43 @@
+"""The documented differences from kube-apiserver, read from the table in `known.yaml`."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import yaml
+from fuzz.differential.comparison import Difference
+
+_NOT_PATTERNS = ("name", "continues")
+
+
+@cache
+def table() -> list[dict[str, Any]]:
+    return list(yaml.safe_load((Path(__file__).parent / "known.yaml").read_text()) or ())
+
+
+def explanation(difference: Difference) -> dict[str, Any] | None:
+    """Return the first entry whose patterns all match the whole of their texts."""
+    if difference.aspect == "wording":
+        return None
+    request = difference.request
+    texts = {
+        "kind": difference.kind,
+        "url": request.url,
+        "verb": request.verb,
+        "subresource": request.subresource,
+        "body": json.dumps(request.body),
+        "stored": json.dumps(difference.stored),
+        "aspect": difference.aspect,
+        "place": difference.place,
+        "ours": difference.ours,
+        "peer": difference.peer,
+    }
+    for entry in table():
+        patterns = {key: pattern for key, pattern in entry.items() if key not in _NOT_PATTERNS}
+        if all(re.fullmatch(pattern, texts[key], re.S) for key, pattern in patterns.items()):
+            return entry
+    return None
