@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any
 
-from cluster.apiserver import encodings
+from cluster.apiserver import encodings, table_rows
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
 from cluster.machinery import printing, resources, status
@@ -52,6 +52,14 @@ class ResponseEncoder:
         """Whether stored objects must be decoded to produce the response."""
         return bool(self.wanted.shape) or self.wanted.encoding != JSON
 
+    @property
+    def _caches_rows(self) -> bool:
+        """Whether this is the form of Table that kubectl requests by default."""
+        return (self.wanted.shape, self.wanted.encoding, self._include) == (TABLE, JSON, "Metadata")
+
+    def _row_printer(self) -> printing.Printer:
+        return self._printer or printing.printer(self.resource)
+
     async def one(self, data: bytes, code: int = 200) -> Response:
         """Encode one object."""
         if not self.transcodes:
@@ -61,6 +69,8 @@ class ResponseEncoder:
     async def many(self, page: Page) -> Response:
         """Encode a list."""
         size = sum(len(entry.data) for entry in page.entries)
+        if self._caches_rows and size <= JOINED_INLINE_BYTES:
+            size = table_rows.uncached_bytes(page.entries, self._row_printer())
         limit = offload.LARGE_BYTES // 4 if self.transcodes else JOINED_INLINE_BYTES
         return await offload.compute_if(size > limit, self._many, page)
 
@@ -80,6 +90,11 @@ class ResponseEncoder:
             list_meta["continue"] = page.continue_
         if page.remaining:
             list_meta["remainingItemCount"] = page.remaining
+        if self._caches_rows:
+            printer, version = self._row_printer(), self._meta_version
+            rows = table_rows.encode(page.entries, printer, self.now_s, version)
+            head = json_codec.encode(self._table((), list_meta)).removesuffix(b"]}")
+            return Response(200, head, self.wanted.content_type, rest=[*rows, b"]}\n"])
         if self.wanted.shape == TABLE:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Mapping
-from typing import Literal
+from typing import Any, Literal
 
 from actors import collector
 from cluster.storage import encoding
@@ -17,13 +17,17 @@ OUTLINE_BYTES = 64 * 1024
 
 
 class Entry:
-    """One version of an object. `data` is what clients receive. Immutable."""
+    """One version of an object. `data` is what clients receive.
 
-    __slots__ = ("data", "fields", "key", "labels", "revision")
+    Only `row` changes: the API server caches the object's row of a Table there.
+    """
+
+    __slots__ = ("data", "fields", "key", "labels", "revision", "row")
 
     def __init__(self, key: str, revision: int, data: bytes, labels: Fields, fields: Fields):
         self.key, self.revision, self.data = key, revision, data
         self.labels, self.fields = labels, fields
+        self.row: Any = None
 
     def decode(self) -> Object:
         """A fresh object; the caller may change it."""

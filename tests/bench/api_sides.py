@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 import contextlib
 import json
 import re
@@ -10,18 +11,20 @@ import statistics
 import subprocess
 import urllib.parse
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from etcd import resident_bytes
 from figures import tell
+from watchers import watching
 from whole import Whole, cpu_s
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
 
 CONNECTIONS = 64
+QUIET_S = 0.5
 OTHERS = ("controller-manager-0", "controller-manager-1", "scheduler-0", "scheduler-1")
 SCRIPT = Path(__file__).with_name("requests.lua")
 JSON, MERGE = "application/json", "application/merge-patch+json"
@@ -77,16 +80,21 @@ class Side:
         limit: int = 10**9,
         connections: int = CONNECTIONS,
         per: int = 0,
+        kind: str = "",
+        accept: str = JSON,
     ) -> int:
-        """How many were answered. `per`: tell the time for each of so many objects. `name`: of the
-        figure; "" for none."""
+        """Send requests for a time, record the result as `name`, and return how many succeeded.
+
+        A relative `path` is below the namespace's core API. With `per`, the time is recorded per
+        object of a list of that length. `kind` is the body's media type.
+        """
         text = body if isinstance(body, str) else json.dumps(body)
-        kind = MERGE if method == "PATCH" else JSON
-        target = f"/api/v1/namespaces/{self.namespace}/{path}"
+        kind = kind or (MERGE if method == "PATCH" else JSON)
+        target = path if path.startswith("/") else f"/api/v1/namespaces/{self.namespace}/{path}"
         used_s = self._cpu_s()
         load = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:.0f}s", "--timeout=60s"]
         load += ["-s", str(SCRIPT), self._url, "--", method, target, text, kind, self._token]
-        load += [str(limit)]
+        load += [str(limit), accept]
         said = subprocess.run(load, check=True, capture_output=True, text=True).stdout
         found = json.loads(said.splitlines()[-1])
         answered: int = found["answered"] - found["failed"]
@@ -105,11 +113,34 @@ class Side:
             self.figures[f"CPU of {name}", "ms each"].append(used * 1e3)
         return answered
 
+    async def watch(
+        self, name: str, target: str, watchers: int, objects: int, change: Callable[[], object]
+    ) -> None:
+        """Record the rate of events that reach the watchers of some objects during `change`."""
+        user = {"cert": f"{self.folder}/bench.crt", "key": f"{self.folder}/bench.key"}
+        Path(user["cert"]).write_text(_pem(self.config.cert))
+        Path(user["key"]).write_text(_pem(self.config.key))
+        async with watching(self.folder, *self.place, user, target, watchers) as reader:
+            await reader.wait(watchers * objects)
+            begun, loop = reader.events, asyncio.get_running_loop()
+            begun_s = loop.time()
+            await asyncio.to_thread(change)
+            last, last_s = -1, begun_s
+            while reader.events != last:  # Wait until no more events arrive.
+                last, last_s = reader.events, loop.time()
+                await asyncio.sleep(QUIET_S)
+        self.figures[name, "per s"].append((last - begun) / (last_s - begun_s))
+
     def note_memory(self, name: str) -> None:
         self.figures[name, "MB"].append(sum(map(resident_bytes, self._pids)) / 1e6)
 
     def _cpu_s(self) -> float:
         return sum(map(cpu_s, self._pids))
+
+
+def _pem(text: str) -> str:
+    """Return PEM text, which a kubeconfig either embeds or names by its path."""
+    return text if text.lstrip().startswith("-----BEGIN") else Path(text).read_text()
 
 
 def named(version: str, kind: str, name: str) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 """The API server beside kube-apiserver: requests a second, latency, fan-out, CPU time and memory.
 
 usage: scripts/bench api [--peer KUBECONFIG] [--rounds 3] [--seconds 4] [--alone] [--api-servers 1]
+                         [--only GROUP...]
 
 --peer: of an administrator with a client certificate, of a kube-apiserver on this machine. The same
 load goes to both in turn, in every round; medians are told. --alone: without our controller
@@ -14,11 +15,13 @@ import json
 import os
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
+import everyday_loads
 from api_sides import CONNECTIONS, Side, parser, sides
 from pods import pod
-from watchers import compile_reader, watching
+from watchers import compile_reader
 
 from actors.seams import system_seams
 from cluster.client import Client
@@ -26,7 +29,6 @@ from cluster.client import Client
 WATCHERS = (100, 1000)
 WATCHED = 50
 """Pods that each of them watches."""
-QUIET_S = 0.5
 STATUS = json.dumps({"status": {"message": "request #", "phase": "Pending"}})
 NOW = json.dumps({"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0})
 
@@ -57,43 +59,35 @@ async def _watch(side: Side, watchers: int, seconds: float) -> None:
     await client.close()
     target = f"/api/v1/namespaces/{side.namespace}/pods?watch=1&resourceVersion=0"
     target += f"&labelSelector=watched%3D{watchers}"
-    user = {"cert": f"{side.folder}/bench.crt", "key": f"{side.folder}/bench.key"}
-    Path(user["cert"]).write_text(_pem(side.config.cert))
-    Path(user["key"]).write_text(_pem(side.config.key))
-    async with watching(side.folder, *side.place, user, target, watchers) as reader:
-        await reader.wait(watchers * WATCHED)
-        begun, loop = reader.events, asyncio.get_running_loop()
-        begun_s, path = loop.time(), f"pods/watched-{watchers}-@/status"
-        await asyncio.to_thread(side.load, "", seconds, "PATCH", path, STATUS, limit=WATCHED)
-        last, last_s = -1, begun_s
-        while reader.events != last:  # until nothing more comes
-            last, last_s = reader.events, loop.time()
-            await asyncio.sleep(QUIET_S)
-        per_s = (last - begun) / (last_s - begun_s)
-    side.figures[f"deliveries to {watchers} watchers", "per s"].append(per_s)
+    path = f"pods/watched-{watchers}-@/status"
+    change = partial(side.load, "", seconds, "PATCH", path, STATUS, limit=WATCHED)
+    await side.watch(f"deliveries to {watchers} watchers", target, watchers, WATCHED, change)
 
 
-def _pem(text: str) -> str:
-    """A kubeconfig has it, or names its file."""
-    return text if text.lstrip().startswith("-----BEGIN") else Path(text).read_text()
-
-
-async def measure(found: list[Side], rounds: int, seconds: float) -> None:
-    for number in range(rounds):
-        for side in found:
-            await side.prepare(f"bench-{os.getpid()}-{number}")
-            await run(side, seconds)
-        print(f"{number + 1} of {rounds} rounds", file=sys.stderr)
+async def measure(found: list[Side], rounds: int, seconds: float, groups: list[str]) -> None:
+    with everyday_loads.serving_webhooks(found[0].folder) as hook:
+        loads = {
+            "pods": run,
+            **everyday_loads.groups(hook, await everyday_loads.template(found[0])),
+        }
+        for number in range(rounds):
+            for group in groups:
+                for side in found:
+                    await side.prepare(f"bench-{os.getpid()}-{number}-{group}")
+                    await loads[group](side, seconds)
+            print(f"{number + 1} of {rounds} rounds", file=sys.stderr)
 
 
 def main() -> None:
     options = parser((__doc__ or "").partition("usage: ")[2])
     options.add_argument("--rounds", type=int, default=3)
+    groups = ["pods", *everyday_loads.GROUPS]
+    options.add_argument("--only", nargs="+", choices=groups, default=groups)
     asked = options.parse_args()
     with tempfile.TemporaryDirectory(prefix="rk-") as home:
         compile_reader(Path(home))
         with sides(asked, Path(home)) as found:
-            asyncio.run(measure(found, asked.rounds, asked.seconds))
+            asyncio.run(measure(found, asked.rounds, asked.seconds, asked.only))
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from cluster.machinery.builtin.workload import (
 )
 from cluster.machinery.defaulting.values import default, default_unset, items, part
 from cluster.machinery.printing.columns import AGE, NAME, Cells, Column, Printer
-from cluster.machinery.printing.duration import age, human
+from cluster.machinery.printing.duration import age, elapsed
 from cluster.machinery.validation.field import Object
 
 # --- defaults ---
@@ -92,7 +92,7 @@ def _job_duration(status: dict[str, Any], now_s: float) -> str:
         return ""
     started_s = meta.parse_time(status["startTime"])
     ended = status.get("completionTime")
-    return human((meta.parse_time(ended) if ended else now_s) - started_s)
+    return elapsed(started_s, meta.parse_time(ended) if ended else now_s)
 
 
 # --- writing ---

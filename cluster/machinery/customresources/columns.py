@@ -11,7 +11,7 @@ from cluster.machinery import jsonpath, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.printing import Column, Printer
 from cluster.machinery.printing.columns import Cells
-from cluster.machinery.printing.duration import human
+from cluster.machinery.printing.duration import elapsed
 
 Cell = Callable[[Object, float], Any]
 DEFAULT = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp",
@@ -71,7 +71,7 @@ def _date(value: Any, now_s: float) -> Any:
     if not isinstance(value, str):
         return None
     try:
-        return human(now_s - meta.parse_time(value))
+        return elapsed(meta.parse_time(value), now_s)
     except ValueError:
         return "<invalid>"
 

@@ -38,9 +38,31 @@ def _two(first: int, unit: str, second: int, smaller: str) -> str:
     return f"{first}{unit}{second}{smaller}" if second else f"{first}{unit}"
 
 
+class Placeholders(float):
+    """Passed to a printer instead of the current time, to get a row that is valid at all times.
+
+    `elapsed` then returns a placeholder for each age. The value is NaN, so that any other use of
+    the time fails instead of giving a wrong cell.
+    """
+
+    count = 0
+
+    def __new__(cls) -> Placeholders:
+        return super().__new__(cls, "nan")
+
+    def mark(self, since_s: float) -> str:
+        self.count += 1
+        return f"\0{since_s:f}\0"
+
+
+def elapsed(since_s: float, now_s: float) -> str:
+    """Format the time since a Unix time. Printers must not use `now_s` in any other way."""
+    return now_s.mark(since_s) if isinstance(now_s, Placeholders) else human(now_s - since_s)
+
+
 def since(time: str | None, now_s: float) -> str:
-    """The age of a moment given as an RFC 3339 text."""
-    return human(now_s - meta.parse_time(time)) if time else UNKNOWN
+    """Format the time since an RFC 3339 timestamp."""
+    return elapsed(meta.parse_time(time), now_s) if time else UNKNOWN
 
 
 def age(obj: meta.Object, now_s: float) -> str:

@@ -6,7 +6,11 @@ from typing import Any
 
 import pytest
 
+from cluster.apiserver import table_rows
 from cluster.machinery import meta, printing, resources
+from cluster.machinery.codec import json_codec
+from cluster.machinery.customresources import columns
+from cluster.storage.entry import Entry
 
 NOW_S = 1_800_000_000.0
 CREATED = meta.format_time(NOW_S - 120)
@@ -22,7 +26,25 @@ def cells(key: str, **parts: Any) -> str:
     table = printing.table(resource, [obj], NOW_S, include_object="None")
     (row,) = table["rows"]
     assert len(row["cells"]) == len(table["columnDefinitions"])
+    entry = Entry("x", 1, json_codec.encode(obj), {}, {})
+    for now_s in (NOW_S, NOW_S + 4000):  # The second time, the row comes from the cache.
+        (cached,) = table_rows.encode([entry], printing.printer(resource), now_s, "meta.k8s.io/v1")
+        assert json_codec.decode(cached) == printing.table(resource, [obj], now_s)["rows"][0]
+    assert entry.row is not None
     return "|".join(str(cell) for cell in row["cells"])
+
+
+@pytest.mark.parametrize("text", ["100%", "%b", "\x001.5\x00", "\\u00001.5\\u0000"])
+def test_text_of_users_is_not_taken_for_a_placeholder_in_a_cached_row(text: str) -> None:
+    printer = columns.printer([
+        {"name": "Text", "type": "string", "jsonPath": ".text"},
+        {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
+    ])  # fmt: skip
+    obj = {"metadata": {"name": "x", "creationTimestamp": CREATED}, "text": text}
+    (row,) = table_rows.encode(
+        [Entry("x", 1, json_codec.encode(obj), {}, {})], printer, NOW_S, "v1"
+    )
+    assert json_codec.decode(row)["cells"] == ["x", text, "2m"]
 
 
 ROWS: list[tuple[str, dict[str, Any], str]] = [

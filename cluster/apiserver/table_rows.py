@@ -1,0 +1,71 @@
+"""Encodes the rows of Tables as JSON, and caches each row with its version of the object.
+
+A cached row has the encoded cells with gaps for ages, and the position of the metadata in the
+object's stored bytes. It takes about 400 bytes, and is freed together with the cache entry.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import NamedTuple
+
+from cluster.machinery.codec import json_codec
+from cluster.machinery.printing import Printer
+from cluster.machinery.printing.duration import Placeholders, human
+from cluster.storage.entry import Entry
+
+_PLACEHOLDER = re.compile(rb"\\u0000(-?\d+\.\d+)\\u0000")
+
+
+class _Row(NamedTuple):
+    printer: Printer
+    cells: bytes
+    """A format string, with `%b` for each age."""
+    moments_s: tuple[float, ...]
+    metadata: slice
+
+
+def uncached_bytes(entries: Iterable[Entry], printer: Printer) -> int:
+    """Return the size of the objects that `encode` would have to decode."""
+    return sum(len(e.data) for e in entries if e.row is None or e.row.printer is not printer)
+
+
+def encode(
+    entries: Iterable[Entry], printer: Printer, now_s: float, meta_version: str
+) -> list[bytes]:
+    """Return the pieces of the JSON array's content. Each row has its object's metadata."""
+    middle = b',"object":{"kind":"PartialObjectMetadata","apiVersion":"%b","metadata":'
+    middle %= meta_version.encode()
+    pieces: list[bytes] = []
+    start = b'{"cells":'
+    for entry in entries:
+        row: _Row | None = entry.row
+        if row is None or row.printer is not printer:
+            row = entry.row = _cacheable(entry, printer)
+        if row is None:
+            obj = entry.decode()
+            cells, metadata = map(json_codec.encode, (printer.row(obj, now_s), obj["metadata"]))
+        else:
+            cells = row.cells % tuple([_age(int(now_s - each)) for each in row.moments_s])
+            metadata = entry.data[row.metadata]
+        pieces.append(b"".join((start, cells, middle, metadata, b"}}")))
+        start = b',{"cells":'
+    return pieces
+
+
+def _cacheable(entry: Entry, printer: Printer) -> _Row | None:
+    """Return None if the object's own text looks like a placeholder, or is encoded unusually."""
+    obj, placeholders = entry.decode(), Placeholders()
+    parts = _PLACEHOLDER.split(json_codec.encode(printer.row(obj, placeholders)))
+    metadata = json_codec.encode(obj["metadata"])
+    if len(parts) // 2 != placeholders.count or (at := entry.data.find(metadata)) < 0:
+        return None
+    cells = b"%b".join(part.replace(b"%", b"%%") for part in parts[::2])
+    return _Row(printer, cells, tuple(map(float, parts[1::2])), slice(at, at + len(metadata)))
+
+
+@lru_cache(maxsize=4096)
+def _age(seconds: int) -> bytes:
+    return json_codec.encode(human(seconds))[1:-1]
