@@ -1,1 +1,1 @@
-"""Hosts run components: `ray` gives each actor a process, `local` runs all of them in this one."""
+"""Hosts run components: `ray` gives each actor a process, and `local` runs all in this process."""

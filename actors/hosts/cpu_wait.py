@@ -1,4 +1,4 @@
-"""How long a process has waited for a CPU (Linux): tells a starved process from a dead one."""
+"""Measures how long a process has waited for a CPU, to distinguish starvation from a hang."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import os
 
 
 def of_process(pid: int) -> float:
-    """Seconds that its most starved thread has been ready to run and was not let, ever.
+    """Return the total run queue wait of the process's most starved thread, in seconds.
 
-    0 where that cannot be told: the process is gone, or the kernel keeps no such account.
+    The result is 0 if the process has exited or the kernel has no scheduler statistics.
     """
     folder = f"/proc/{pid}/task"
     try:
@@ -21,12 +21,12 @@ def _of_thread(path: str) -> float:
     try:
         with open(path, encoding="utf-8") as file:
             return int(file.read().split()[1]) / 1e9
-    except (OSError, IndexError):  # it has ended just now
+    except (OSError, IndexError):  # The thread has just exited.
         return 0.0
 
 
 class CpuWait:
-    """Of one process, and of this one, which asks it."""
+    """Tracks the combined CPU wait of a probed process and of the process that probes it."""
 
     def __init__(self, pid: int) -> None:
         self._pids = {pid, os.getpid()}
@@ -36,7 +36,7 @@ class CpuWait:
         return sum(map(of_process, self._pids))
 
     def since_last_s(self) -> float:
-        """What has been added since this was asked last."""
+        """Return the wait that has accumulated since the last call."""
         total_s = self._total_s()
         added_s, self._last_s = max(0.0, total_s - self._last_s), total_s
         return added_s

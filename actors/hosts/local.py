@@ -1,7 +1,6 @@
-"""The local host: every actor in this process, for tests and for debugging in one place.
+"""The local host runs every actor in this process, for tests and debugging.
 
-A kill is as abrupt as one process allows: the components' tasks are not told to stop in order,
-their `stop` only releases sockets and files.
+A kill is as abrupt as one process allows: the components' `stop` only releases sockets and files.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ class LocalActor:
         return await self._group.health()
 
     def starved_s(self) -> float:
-        """It shares the event loop of who asks."""
+        """Return 0, because the actor shares the caller's event loop."""
         return 0.0
 
     async def stop(self) -> None:
@@ -43,7 +42,8 @@ class LocalActor:
         self._end("stopped")
 
     async def kill(self) -> None:
-        with contextlib.suppress(Exception):  # it is dead to everyone whatever its stop says
+        # A killed actor counts as dead even if its stop fails.
+        with contextlib.suppress(Exception):
             await self._group.stop()
         self._end("killed")
 

@@ -1,8 +1,8 @@
-"""Gives the control plane priority over other programs of the machine, where root runs it.
+"""Raises the CPU priority of the control plane, if root runs it.
 
-It takes little, and what it does late costs more than it takes: leaders that are late lose their
-place. Linux shares processors between sessions first (autogroups) and then between the processes of
-each. Pods have sessions of their own, so they gain nothing by this.
+The control plane uses little CPU, but delays are expensive: a late leader loses its leadership.
+Linux divides CPU time between sessions (autogroups) first, and then between a session's processes.
+Pods have their own sessions, so they do not benefit.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ import os
 
 NICE = -10
 KINDS = ("store", "api-server", "controller-manager", "scheduler")
-"""Kinds of actors with priority. Not nodes, whose pods would inherit it."""
+"""The kinds of actors that get priority. Nodes are excluded, because pods would inherit it."""
 
 
 def raise_own(kind: str) -> None:
-    """Of this process, for an actor of this kind; nothing where that is not allowed."""
+    """Raise this process's priority if its kind qualifies. Do nothing without the permission."""
     try:
         if kind in KINDS:
             os.setpriority(os.PRIO_PROCESS, 0, NICE)

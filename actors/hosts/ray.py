@@ -1,8 +1,8 @@
-"""The Ray host: each actor is a detached, named Ray actor with a process of its own.
+"""The Ray host: each actor is a detached, named Ray actor with its own process.
 
-Ray places, starts, finds and ends processes; everything else goes over our own connections. The
-shells here are thin on purpose. Ray's own restarts are off, but for the supervisor's: they have no
-back-off, and a constructor that raises is never tried again.
+Ray places, starts, finds and kills processes. All other traffic uses raykube's own connections. Ray
+restarts only the supervisor, because its restarts have no back-off and a constructor that raises is
+never retried.
 """
 
 from __future__ import annotations
@@ -49,18 +49,19 @@ _ASK_TIMEOUT_S = 60.0
 _SHIPPED_AT_ONCE = 16
 _KILL_TIMEOUT_S = 20.0
 _CHANGES = ("configure", "add", "replace", "remove")
-"""The requests that change what a cluster consists of."""
+"""The requests that change a cluster's set of actors or their settings."""
 _FENCED_S = 20.0
 _LOOK_S = 2.0
-"""How often to see whether the machine of an actor that does not start is still there."""
+"""How often to check that the host of a starting actor is still in the Ray cluster."""
 _PERHAPS_STARVED = 0.75
-"""The share of an actor's silence that counts as waiting for a CPU, if it is on another machine."""
+"""The share of a remote actor's silence that is assumed to be a wait for a CPU."""
 
 
 class ActorShell:
-    """Runs the components of one spec inside a Ray actor. Its constructor never raises.
+    """Runs the components of one spec inside a Ray actor. The constructor never raises.
 
-    During an upgrade Ray finds an older version's methods here by their names: none may go.
+    Never remove or rename a method: during an upgrade, Ray looks up an older release's methods here
+    by name.
     """
 
     def __init__(self, spec: ActorSpec) -> None:
@@ -75,7 +76,7 @@ class ActorShell:
         return os.getpid()
 
     async def start(self) -> dict[str, Any]:
-        """Once only: a supervisor that was itself restarted finds the actor running."""
+        """Start the components once. A restarted supervisor calls this again."""
         if self._starting is None:
             self._starting = Tasks().run("start", self._start(), self._spec.name)
         return await asyncio.shield(self._starting)
@@ -90,7 +91,7 @@ class ActorShell:
         return await self._group.start()
 
     async def ended(self) -> None:
-        """Held open for as long as the process lives: its failure is how a death is noticed."""
+        """Block while the actor runs. The supervisor detects a crash by this call's failure."""
         await self._end.wait()
 
     async def health(self) -> Health:
@@ -105,7 +106,7 @@ class ActorShell:
 
 
 class RayActor:
-    """The supervisor's handle on one shell; Ray's errors become ours here."""
+    """The supervisor's handle on one shell. It converts Ray's errors to ActorError."""
 
     def __init__(self, handle: Any, place: Place) -> None:
         self._handle = handle
@@ -130,7 +131,7 @@ class RayActor:
         return health
 
     def starved_s(self) -> float:
-        """Of other machines it is not known: there most of the time is taken to be lost."""
+        """Return the CPU wait since the last call; an estimate if the actor is remote."""
         if self._waits is not None:
             return self._waits.since_last_s()
         now_s, asked_s = time.monotonic(), self._asked_s
@@ -147,14 +148,15 @@ class RayActor:
             await self.kill()
 
     async def kill(self) -> None:
-        """SIGKILL on the machine of the process, then Ray's own end of the actor.
+        """Send SIGKILL on the process's host, and then remove the actor from Ray.
 
-        Without its head Ray does nothing on other machines, and would not return.
+        Without its head, Ray cannot act on other hosts and would block, so only a local process is
+        killed then.
         """
         if self._place.is_here:
             ray_process.end_here(self._place)
         if not await ray_cluster.has_head():
-            log.warning("process %d: Ray's head does not answer, and cannot end it", self.pid)
+            log.warning("cannot remove process %d from Ray: the head does not respond", self.pid)
             return
         if not self._place.is_here:
             await self._kill_elsewhere()
@@ -167,7 +169,7 @@ class RayActor:
         return evidence
 
     async def _kill_elsewhere(self) -> None:
-        """A paused process would not obey Ray. A machine that does not answer has lost it."""
+        """Kill the process by a task on its host: a paused process would ignore Ray."""
         with contextlib.suppress(RayError, HostUnavailable, TimeoutError):
             async with asyncio.timeout(_KILL_TIMEOUT_S):
                 there = await asyncio.to_thread(ray_cluster.on, self._place.pin)
@@ -199,7 +201,7 @@ class RayHost:
         self._tasks = Tasks()
 
     async def spawn(self, spec: ActorSpec) -> RayActor:
-        """While the machine of an actor is away, Ray would wait for it without a word."""
+        """Create the actor. Raises MachineAway, because Ray would wait silently for a lost host."""
         await _look_for(spec.host)
         there = await asyncio.to_thread(ray_cluster.on, spec.host)
         handle = self._shell.options(
@@ -212,7 +214,7 @@ class RayHost:
             max_task_retries=0,
             **there,
         ).remote(spec)
-        place = handle.__ray_call__  # also of an actor that an older version started
+        place = handle.__ray_call__  # This also works for actors of older releases.
         call = _call(place, ray_process.own_place)
         placing = self._tasks.run("place", call, spec.name, expected=ActorError)
         try:
@@ -227,7 +229,7 @@ class RayHost:
 
 
 async def _look_for(pin: str) -> None:
-    """Raises MachineAway; HostUnavailable if Ray has lost its head, and could start nothing."""
+    """Raise HostUnavailable if Ray's head is down, or MachineAway if the host is missing."""
     if not await ray_cluster.has_head():
         raise HostUnavailable("Ray's head does not answer")
     if pin and find(Machine.pinned(pin), await asyncio.to_thread(machines)) is None:
@@ -236,7 +238,7 @@ async def _look_for(pin: str) -> None:
 
 @dataclass(frozen=True)
 class Plan:
-    """Everything that a supervisor needs, also when Ray restarts it."""
+    """The input of a supervisor. Ray passes it again when it restarts the supervisor."""
 
     name: str
     folder: str
@@ -249,7 +251,7 @@ class Plan:
 
 
 class SupervisorShell:
-    """The one actor that Ray restarts blindly; it finds the others again by name."""
+    """The supervisor's Ray actor. After Ray restarts it, it finds the other actors by name."""
 
     def __init__(self, plan: Plan) -> None:
         ray_process.end_with_raylet()
@@ -278,7 +280,7 @@ class SupervisorShell:
         self._task = self._tasks.run(SUPERVISOR, self._run())
 
     async def ready(self) -> int:
-        """Raises what `_run` raised; returns the supervisor's pid."""
+        """Wait until the supervisor runs, and return its pid. Raises what its start raised."""
         await asyncio.shield(self._task)
         return os.getpid()
 
@@ -326,11 +328,11 @@ class SupervisorShell:
             log.warning("failed to write %s: %s", discovery.FILE_NAME, error)
 
     async def place(self) -> tuple[Place, str]:
-        """Its process, and the cluster's folder beside it."""
+        """Return the supervisor's process and the cluster's directory on its host."""
         return ray_process.own_place(self), self._plan.folder
 
     async def ask(self, request: dict[str, Any]) -> Any:
-        """As by the control socket, from other machines of the Ray cluster."""
+        """Serve a control request from another host of the Ray cluster."""
         if request.get("verb") == "replica":
             folder, names = self._plan.folder, request["names"]
             has_changed = replica.version(folder, names) != request["known"]
@@ -399,7 +401,7 @@ class SupervisorShell:
 
 
 async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
-    """From an actor of the cluster. Raises ActorError."""
+    """Send a control request from one of the cluster's actors. Raises ActorError."""
     try:
         handle = await asyncio.to_thread(ray.get_actor, SUPERVISOR, namespace(cluster))
     except ValueError as error:
@@ -408,7 +410,7 @@ async def ask_supervisor(cluster: str, request: dict[str, Any]) -> Any:
 
 
 def _overridden(plan: Plan) -> tuple[ActorSpec, ...]:
-    """What was changed since the cluster was made still counts."""
+    """Return the plan's actors with the changes that were made since the cluster started."""
     changed = overrides.read(plan.folder)
     actors = (*plan.actors, *added.read(plan.folder))
     return tuple(with_settings(spec, changed.get(spec.name, {})) for spec in actors)
@@ -448,7 +450,7 @@ def connect(address: str, cluster: str, node_address: str | None = None) -> None
             "  start one with `ray start --head`, or leave out --ray-address"
         ) from error
     if threading.current_thread() is threading.main_thread():
-        signal.signal(signal.SIGTERM, terminated)  # Ray's own would print its stack first
+        signal.signal(signal.SIGTERM, terminated)  # Ray's handler would print a stack trace.
 
 
 def _is_relevant(record: logging.LogRecord) -> bool:
@@ -461,7 +463,7 @@ def disconnect() -> None:
 
 
 def machines() -> list[Machine]:
-    """The live machines of the Ray cluster that this process has joined."""
+    """Return the live hosts of the connected Ray cluster."""
     return [
         Machine(
             node["NodeManagerAddress"],
@@ -476,26 +478,26 @@ def machines() -> list[Machine]:
 
 
 def own_machine(found: Sequence[Machine]) -> Machine:
-    """The machine that this process runs on."""
+    """Return the host that this process runs on."""
     node_id = ray.get_runtime_context().get_node_id()
     return next(machine for machine in found if machine.node_id == node_id)
 
 
 def ask(machine: Machine, function: str, *arguments: Any) -> Any:
-    """Call `module:function` on a machine of the cluster, in a process of its own there.
+    """Call `module:function` in a Ray worker on a host, and return the result.
 
-    Raises HostUnavailable if there is no answer, else what the function raises.
+    Raises the function's exception, or HostUnavailable if the host does not respond.
     """
     return ask_each([machine], function, *arguments)[0]
 
 
 def ask_each(machines: Sequence[Machine], function: str, *arguments: Any) -> list[Any]:
-    """As `ask`, of all at once; the answers are in their order."""
+    """Like `ask`, but on several hosts concurrently. The results are in the hosts' order."""
     return ask_apart(function, [(machine, arguments) for machine in machines])
 
 
 def ask_apart(function: str, asked: Sequence[tuple[Machine, Sequence[Any]]]) -> list[Any]:
-    """As `ask_each`, with arguments of its own for each machine."""
+    """Like `ask_each`, but with separate arguments for each host."""
     with ThreadPoolExecutor(_SHIPPED_AT_ONCE) as pool:
         places = list(pool.map(ray_cluster.on, [machine.pin for machine, _ in asked]))
     calls = [
@@ -508,7 +510,7 @@ def ask_apart(function: str, asked: Sequence[tuple[Machine, Sequence[Any]]]) -> 
 
 
 def follow(machine: Machine, function: str, *arguments: Any) -> Iterator[Any]:
-    """As `ask`, of a generator: what it yields, when it does."""
+    """Like `ask`, but run a generator and yield its values as they arrive."""
     call = ray.remote(_generate_by_name).options(
         num_cpus=0, max_retries=0, num_returns="streaming", **ray_cluster.on(machine.pin)
     )
@@ -541,9 +543,9 @@ def _generate_by_name(function: str, arguments: Sequence[Any]) -> Iterator[Any]:
 
 
 def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | None:
-    """The machine and the folder of a cluster that runs in the Ray cluster joined.
+    """Return the host and directory of a cluster's supervisor, or None if it has none in Ray.
 
-    Raises HostUnavailable if its supervisor does not answer.
+    Raises HostUnavailable if the supervisor does not respond.
     """
     try:
         handle = ray.get_actor(SUPERVISOR, namespace=namespace(cluster))
@@ -558,10 +560,10 @@ def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | No
 
 
 def end_namespace(cluster: str) -> None:
-    """Kill every actor of a cluster whose supervisor cannot do it any more."""
+    """Kill every actor of a cluster whose supervisor can no longer stop them."""
     for entry in ray.util.list_named_actors(all_namespaces=True):
         if entry["namespace"] == namespace(cluster):
-            with contextlib.suppress(RayError, ValueError):  # it ended meanwhile
+            with contextlib.suppress(RayError, ValueError):  # The actor may have exited meanwhile.
                 handle = ray.get_actor(entry["name"], namespace=entry["namespace"])
                 ray.kill(handle, no_restart=True)
 
@@ -588,7 +590,7 @@ def launch(plan: Plan, host: str, timeout_s: float = 600.0) -> None:
 
 
 def relieve(plan: Plan, host: str, timeout_s: float) -> None:
-    """Another supervisor, with this plan and today's code, takes over all actors as they run."""
+    """Replace the supervisor by one with this plan and the installed code. Actors keep running."""
     deadline_s = time.monotonic() + timeout_s
     end_supervisor(plan.name, timeout_s)
     launch(plan, host, deadline_s - time.monotonic())
@@ -612,6 +614,6 @@ def has_actors(cluster: str, prefix: str) -> bool:
 
 
 def is_running(cluster: str) -> bool:
-    """Whether a cluster of this name has a supervisor in the Ray cluster joined."""
+    """Return whether a cluster of this name has a supervisor in the connected Ray cluster."""
     names: Sequence[dict[str, str]] = ray.util.list_named_actors(all_namespaces=True)
     return {"namespace": namespace(cluster), "name": SUPERVISOR} in names

@@ -1,4 +1,4 @@
-"""The Ray cluster that a process joins: its head, its machines, its autoscaler."""
+"""Connects to a Ray cluster, checks its head, and selects its hosts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from actors.hosts import ray_shipping, ray_version
 
 _HEAD_TIMEOUT_S = 5.0
 _ONE_OF_MANY = 0.0001
-"""The least that can be asked of a resource."""
+"""The smallest amount of a resource that Ray accepts."""
 
 
 def on(pin: str) -> dict[str, Any]:
@@ -41,12 +41,12 @@ def placement(pin: str) -> dict[str, Any]:
 
 
 def head_address() -> str:
-    """Once joined."""
+    """Return the address of Ray's head. This process must be connected."""
     return str(ray.get_runtime_context().gcs_address)
 
 
 async def has_head() -> bool:
-    """Whether its process still listens, once joined."""
+    """Return whether the head of the connected Ray cluster still accepts connections."""
     host, _, port = head_address().rpartition(":")
     try:
         async with asyncio.timeout(_HEAD_TIMEOUT_S):

@@ -1,8 +1,8 @@
-"""A private Ray head for one cluster on this machine: started, recognised and ended by session.
+"""Starts and stops the private Ray head of a single-host cluster.
 
-Ray's daemons detach from `ray start`, but stay in its session, and inherit its environment. So
-`end` finds exactly what `start` began: the processes of that session that carry our marker. It
-never runs `ray stop`, which kills every Ray on the machine.
+Ray's daemons detach from `ray start`, but stay in its session and inherit its environment. `end`
+therefore kills exactly the processes of that session that have raykube's marker variable. It never
+runs `ray stop`, which kills every Ray instance on the host.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ MARKER = "RAYKUBE_CLUSTER_FOLDER"
 TOKEN_FILE = "ray-token"
 _GCS = "/core/src/ray/gcs/gcs_server"
 
-# Ray runs workers at nice 15 and as the first victims of the OOM killer, and spends 15 % of a
-# core on statistics that nobody here reads.
+# By default, Ray runs workers at nice 15 and as the first victims of the OOM killer, and spends 15
+# % of a core on statistics that raykube does not use.
 SETTINGS = {
     "RAY_worker_niceness": "0",
     "RAY_worker_oom_score_adjustment": "0",
@@ -44,7 +44,7 @@ SETTINGS = {
     "RAY_DEDUP_LOGS": "0",
     # Under `uv run` Ray gives workers a runtime environment, whose agent this head does not have.
     "RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0",
-    # On a machine that has no processor to spare a head that is late is not dead.
+    # On a host without spare CPU time, a slow raylet must not be declared dead.
     "RAY_health_check_failure_threshold": "100",
     "RAY_gcs_rpc_server_reconnect_timeout_s": "600",
 }
@@ -65,7 +65,7 @@ class RayHead:
 
 
 def client_environment(folder: str) -> dict[str, str]:
-    """What a driver must have in its environment to join the head of the cluster in `folder`."""
+    """Return the environment that a driver needs to connect to the cluster's private head."""
     return SETTINGS | token_environment(folder) | {MARKER: folder}
 
 
@@ -90,10 +90,10 @@ def write_token(directory: str) -> None:
 def start(
     folder: str, address: str, *, preload: Sequence[str] = (), timeout_s: float = 600.0
 ) -> RayHead:
-    """Start a head at `address` (host:port), or raise HostUnavailable with what Ray said.
+    """Start a head at `address` (host:port), or raise HostUnavailable with Ray's output.
 
-    Ray listens on the port on every interface, so no other head of this machine may have it; the
-    token keeps strangers out. `preload` names the modules that every worker will need.
+    Ray listens on all interfaces, so no other head on this host may use the port, and a token
+    protects it. `preload` names the modules that every worker needs.
     """
     # Ray makes its own directory world-writable, so only a private parent keeps other users out.
     # The path is short because Ray appends up to 65 bytes and a socket path is limited to 107.
@@ -116,13 +116,13 @@ def start(
         save(head)
         try:
             code = process.wait(timeout_s)
-            ended = f"ended with {code}" if code else ""
+            ended = f"exited with code {code}" if code else ""
         except subprocess.TimeoutExpired:
             ended = f"was not ready after {timeout_s:.0f} s"
     if ended:
         end(head)
         said = log_path.read_text(errors="replace")[-800:]
-        raise HostUnavailable(f"`ray start` {ended}; {log_path} says last:\n{said}")
+        raise HostUnavailable(f"`ray start` {ended}; the last lines of {log_path} are:\n{said}")
     return head
 
 
@@ -133,7 +133,8 @@ def _command(address: str, ray_directory: str) -> list[str]:
     return [
         sys.executable, *(lean if _is_lean() else ["-m", "ray.scripts.scripts"]), "start", "--head",
         f"--port={port}", f"--node-ip-address={host}",
-        # Any free port. Else workers listen in 10002 to 19999, as kubelets and managers do.
+        # Use any free port. By default workers take 10002 to 19999, where kubelets and managers
+        # listen.
         "--min-worker-port=0", "--max-worker-port=0",
         "--include-dashboard=false", "--no-monitor", "--include-log-monitor=false",
         "--disable-usage-stats", f"--num-cpus={max(2, cores)}",
@@ -157,7 +158,7 @@ def save(head: RayHead) -> None:
 
 
 def load(folder: str) -> RayHead | None:
-    """The head that `start` recorded in this folder, running or not."""
+    """Return the head that `start` recorded in this directory, whether or not it is running."""
     try:
         return RayHead(**json.loads((Path(folder) / "ray.json").read_text()))
     except FileNotFoundError:
@@ -165,8 +166,10 @@ def load(folder: str) -> RayHead | None:
 
 
 def hold_files(folder: str) -> None:
-    """As long as this process lives: systemd-tmpfiles removes what is old in /tmp, but not what
-    somebody has locked. Nothing to do where the Ray cluster is not this one's own."""
+    """Lock the private head's directory, if there is one, for the lifetime of this process.
+
+    systemd-tmpfiles removes old files in /tmp unless they are locked.
+    """
     head = load(folder)
     if head is not None and os.path.isdir(head.temp_folder):
         descriptor = os.open(head.temp_folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -181,14 +184,14 @@ def end(head: RayHead, *, timeout_s: float = 10.0) -> None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         if time.monotonic() > deadline:
-            raise HostUnavailable(f"processes of the Ray head would not end: {pids}")
+            raise HostUnavailable(f"failed to kill these processes of the Ray head: {pids}")
         time.sleep(0.02)
     shutil.rmtree(head.temp_folder, ignore_errors=True)
     (Path(head.folder) / "ray.json").unlink(missing_ok=True)
 
 
 def processes(head: RayHead) -> list[int]:
-    """Pids of the session that carry this cluster's marker (a session number can be used again)."""
+    """Return the pids in the head's session that have its marker. Session IDs can be reused."""
     marker = f"{MARKER}={head.folder}".encode()
     found = []
     for name in os.listdir("/proc"):
@@ -198,7 +201,7 @@ def processes(head: RayHead) -> list[int]:
 
 
 def installation(head: RayHead) -> str:
-    """Where the Ray is that runs it: its processes run the code that is installed beside."""
+    """Return the location of the Ray installation that the head and its workers run from."""
     for pid in processes(head):
         with contextlib.suppress(OSError):
             program = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[0].decode()

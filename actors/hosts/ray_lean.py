@@ -1,11 +1,12 @@
-"""A lean Ray head: GCS and raylet only, for private clusters that use nothing else of Ray.
+"""A lean Ray head with only the GCS and a raylet, for private clusters.
 
-`ray start` calls `apply` through its RAY_START_HOOK. Left out are the dashboard process and the
-raylet's two agents (runtime environments, job submission, metrics), whose imports are most of a
-head's start-up time and memory: 5.4 s and 500 MB become 1.5 s and 160 MB. Workers are forks of a
-process that has imported everything (`ray_worker`). Ray has no switch for either, so this reaches
-into private names. It does nothing on versions of Ray that `ray_version` does not list, and
-`RAYKUBE_RAY=full` turns it off for a private head.
+`ray start` calls `apply` through RAY_START_HOOK. The head omits the dashboard and the raylet's two
+agents (runtime environments, job submission, metrics). Their imports dominate a head's startup time
+and memory: 5.4 s and 500 MB become 1.5 s and 160 MB. Workers are forked from a process that has
+already imported everything (`ray_worker`).
+
+Ray has no option for either change, so this module uses private names. It does nothing on Ray
+versions that `ray_version` does not list, and `RAYKUBE_RAY=full` turns it off.
 """
 
 from __future__ import annotations
@@ -30,14 +31,14 @@ AGENT_PORTS = {
 
 
 def apply(ray_params: Any, _head: bool) -> None:
-    """Called inside `ray start`, before any process is started."""
+    """Patch `ray start`, which calls this hook before it starts any process."""
     if not ray_version.can_be_lean(ray_version.installed()):
         return
     from ray._private import node, services
 
     sys.modules["ray.dashboard.optional_deps"] = None  # type: ignore[assignment]  # slow: for agents
     ray_params.worker_path = str(WORKER)
-    ray_params.ray_client_server_port = None  # a process of its own, for `ray://`
+    ray_params.ray_client_server_port = None  # The server for `ray://` would be another process.
 
     start_process = services.start_ray_process
 
@@ -49,7 +50,7 @@ def apply(ray_params: Any, _head: bool) -> None:
 
 
 def lean_command(command: list[str]) -> list[str]:
-    """The raylet's command line, with stubs for its agents; any other command as it is."""
+    """Replace the agents in a raylet's command line by stubs. Other commands are unchanged."""
     return [_stubbed(argument) for argument in command]
 
 

@@ -1,4 +1,4 @@
-"""Identifies processes across a Ray cluster, and kills them on their own machine."""
+"""Identifies processes across a Ray cluster, and kills them on their own host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from actors import syscalls
 
 @dataclass(frozen=True)
 class Place:
-    """A pid alone may be another process's on another machine, or later."""
+    """Identifies a process. A pid alone is ambiguous across hosts and over time."""
 
     node_id: str
     pid: int
@@ -37,7 +37,7 @@ def _own_node() -> str:
 
 
 def own_place(_actor: object) -> Place:
-    """Of this process, which is that actor's."""
+    """Identify the current process. `__ray_call__` passes the actor as the argument."""
     return Place(_own_node(), os.getpid(), _start_ticks(os.getpid()))
 
 
@@ -47,18 +47,20 @@ def _start_ticks(pid: int) -> int:
 
 
 def end_here(place: Place) -> None:
-    """SIGKILL, as real faults come, if it is that process still."""
+    """Send SIGKILL to a local process, unless its pid has been reused."""
     with contextlib.suppress(OSError):
         if place.is_here and _start_ticks(place.pid) == place.start_ticks:
             os.kill(place.pid, signal.SIGKILL)
 
 
 def end_with_raylet() -> None:
-    """Have this process end at once when its raylet does. Ray takes some seconds for it, in which
-    another one of the same name may begin."""
+    """Make this process exit as soon as its raylet exits.
+
+    Ray takes several seconds for that, in which another actor of the same name could start.
+    """
     try:
         raylet = syscalls.pidfd_open(int(os.environ["RAY_RAYLET_PID"]))
-    except OSError:  # not on this system, or it is gone and Ray has noticed
+    except OSError:  # The system has no pidfd, or the raylet has exited and Ray has noticed.
         return
 
     def wait() -> None:

@@ -1,12 +1,12 @@
-"""What the raylet of a private head runs in place of Ray's worker script.
+"""The program that the raylet of a private head runs instead of Ray's worker script.
 
-A Ray worker spends nearly a second of CPU on `import ray` and our own modules. This program asks
-the *zygote* (`ray_zygote`), which has the imports behind it, to fork itself into the worker, and
-ends; the worker then registers under its own pid as any worker does. If anything about the zygote
-fails, this process becomes an ordinary worker by exec.
+A Ray worker spends nearly a second of CPU time importing Ray and raykube. This program asks the
+zygote (`ray_zygote`), which has already imported both, to fork the worker, and then exits. The
+worker registers under its own pid as usual. If the zygote fails, this process execs an ordinary
+worker.
 
-A head starts its first zygote beside itself (`start_early`), so that the modules are there by the
-time the raylet needs workers. For later jobs the first worker starts one.
+A head starts its first zygote concurrently (`start_early`), so that the imports are done when the
+raylet needs workers. For later jobs, the first worker starts a zygote.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DONE, REFUSED = b"+", b"-"
 
 
 def worker_script() -> str:
-    """Ray's own worker script, found without importing ray."""
+    """Return the path of Ray's worker script, without importing Ray."""
     import importlib.util
 
     spec = importlib.util.find_spec("ray")
@@ -36,14 +36,14 @@ def worker_script() -> str:
 
 
 def launch(arguments: list[str]) -> None:
-    """Have the zygote fork a worker with these arguments, or become one."""
+    """Ask the zygote to fork a worker with these arguments, or exec one."""
     path = _socket_path(arguments)
     if path is None or not _is_forked(path, arguments):
         os.execv(sys.executable, [sys.executable, worker_script(), *arguments])
 
 
 def _socket_path(arguments: list[str]) -> str | None:
-    """One zygote a raylet and job: Ray reads both from the environment while it is loaded."""
+    """Return the zygote's socket, which is specific to the raylet and the job."""
     folder, job = _temp_folder(arguments), os.environ.get("RAY_JOB_ID")
     if not folder or not job:
         return None
@@ -56,7 +56,7 @@ def _temp_folder(arguments: list[str]) -> str:
 
 
 def _is_forked(path: str, arguments: list[str]) -> bool:
-    with contextlib.suppress(FileNotFoundError):  # somebody has taken it, or there was none
+    with contextlib.suppress(FileNotFoundError):  # The early zygote may be taken or absent.
         os.rename(os.path.join(os.path.dirname(path), EARLY), path)
     deadline = time.monotonic() + TIMEOUT_S
     started = False
@@ -77,17 +77,17 @@ def _ask(connection: socket.socket, arguments: list[str]) -> bool:
     socket.send_fds(connection, [json.dumps(body).encode() + b"\n"], [0, 1, 2])
     answer = connection.recv(1)
     if not answer:
-        raise ConnectionError("the zygote did not answer")
+        raise ConnectionError("the zygote did not respond")
     return answer == DONE
 
 
 def start_early(arguments: list[str]) -> None:
-    """The zygote of a head that is about to start with these arguments."""
+    """Start the zygote for a head that is about to start with these arguments."""
     _start_zygote(os.path.join(_temp_folder(arguments), EARLY))
 
 
 def _start_zygote(path: str) -> None:
-    """Of several that are started for one path, one stays."""
+    """Start a zygote. If several are started for one path, all but one exit."""
     import subprocess
 
     subprocess.Popen(
@@ -96,10 +96,10 @@ def _start_zygote(path: str) -> None:
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
-        process_group=0,  # the raylet kills its workers by group
+        process_group=0,  # The raylet kills its workers by process group.
     )
 
 
 if __name__ == "__main__":
-    del sys.path[0]  # this folder, where `ray` is our own module
+    del sys.path[0]  # In this directory, `ray` is raykube's own module.
     launch(sys.argv[1:])

@@ -1,11 +1,12 @@
-"""The process that Ray workers are forks of: see `ray_worker`.
+"""The process from which Ray workers are forked: see `ray_worker`.
 
-It imports our modules at once, and Ray with the first request: Ray reads the raylet's pid and the
-job from the environment while it is loaded. Requests wait in the socket's queue meanwhile.
+It imports raykube's modules at once. It imports Ray at the first request, because Ray reads the
+raylet's pid and the job from the environment at import time. Requests wait in the socket's backlog
+meanwhile.
 
-Forking is sound here because the zygote never runs ray, only imports it; it refuses if a thread
-exists after the imports. (Actors themselves must never fork: the child would keep their raylet
-socket.)
+Forking is safe because the zygote only imports Ray and never runs it, and it refuses to fork if a
+thread exists after the imports. Actors must never fork, since the child would keep their raylet
+socket.
 """
 
 from __future__ import annotations
@@ -33,12 +34,13 @@ LATE = (
 )
 """Ray imports these in every worker as it starts."""
 UNUSED = ("pyarrow", "pydantic", "starlette")
-"""Where they are installed, Ray loads these, too, in every worker, to send their objects: 0.1 s and
-27 MB for pyarrow alone. Our actors send none."""
+"""If these are installed, Ray imports them in every worker to serialize their objects. pyarrow
+alone takes 0.1 s and 27 MB. raykube's actors send no such objects.
+"""
 REQUEST_SIZE_MAX = 256 * 1024
 REQUEST_TIMEOUT_S = 5.0
 FIRST_REQUEST_S = 300.0
-"""How long it waits for the raylet that it was started for."""
+"""How long the zygote waits for the first request of its raylet."""
 CHECK_PERIOD_S = 2.0
 
 
@@ -48,11 +50,13 @@ def serve(path: str) -> None:
     if not _is_first(lock):
         return
     with socket.socket(socket.AF_UNIX) as listener:
-        with contextlib.suppress(FileNotFoundError):  # of a raylet with this pid, before a reboot
+        # A socket from before a reboot may have this raylet's pid.
+        with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
         listener.bind(path)
         listener.listen(64)
-        gc.disable()  # what is imported stays: to look through it all takes a tenth longer
+        # Imported objects are permanent, and scanning them adds a tenth to the import time.
+        gc.disable()
         for name in filter(None, os.environ.get(PRELOAD, "").split(",")):
             importlib.import_module(name)
         _answer(listener, lock)
@@ -87,7 +91,7 @@ def _answer(listener: socket.socket, lock: int) -> None:
 
 
 def _receive(connection: socket.socket) -> tuple[dict[str, Any], list[int]]:
-    """Raises ValueError if who asked has gone."""
+    """Read one request. Raises ValueError if the client has disconnected."""
     connection.settimeout(REQUEST_TIMEOUT_S)
     data, descriptors, _, _ = socket.recv_fds(connection, REQUEST_SIZE_MAX, 3)
     while not data.endswith(b"\n") and len(data) < REQUEST_SIZE_MAX:
@@ -98,13 +102,13 @@ def _receive(connection: socket.socket) -> tuple[dict[str, Any], list[int]]:
 
 
 def _load_ray(environment: dict[str, str]) -> bool:
-    """Whether this process can be forked from now on."""
+    """Import Ray, and return whether this process is still safe to fork."""
     os.environ.update(environment)
     for name in UNUSED:
         sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None: not to be had
     for name in ("actors.hosts.ray", *LATE):
         importlib.import_module(name)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the workers
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the workers.
     gc.collect()
     gc.freeze()
     gc.enable()
@@ -117,7 +121,7 @@ def _become_worker(
     descriptors: list[int],
     others: tuple[int, int],
 ) -> NoReturn:
-    """Take over what the launcher was given, and run Ray's worker script."""
+    """Adopt the launcher's arguments, environment and descriptors, and run Ray's worker script."""
     try:
         connection.send(DONE)
         connection.close()
@@ -134,7 +138,7 @@ def _become_worker(
         runpy.run_path(sys.argv[0], run_name="__main__")
     except SystemExit as end:
         os._exit(end.code if isinstance(end.code, int) else 1)
-    except BaseException:  # nothing of the zygote may go on in this process
+    except BaseException:  # The forked worker must never return into the zygote's loop.
         import traceback
 
         traceback.print_exc()
@@ -143,10 +147,10 @@ def _become_worker(
 
 
 if __name__ == "__main__":
-    del sys.path[0]  # this folder, where `ray` is our own module
+    del sys.path[0]  # In this directory, `ray` is raykube's own module.
     if ROLE in os.environ:
         serve(os.environ.pop(ROLE))
-    else:  # a raylet that an older version has started takes this for its worker script
+    else:  # A raylet from an older release runs this file as its worker script.
         from actors.hosts import ray_worker
 
         ray_worker.launch(sys.argv[1:])

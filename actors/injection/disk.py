@@ -1,4 +1,4 @@
-"""A running process's files on a disk that is slow, full, failing or damaging for a while."""
+"""Makes a running process's disk slow, full, failing or corrupting for a limited time."""
 
 from __future__ import annotations
 
@@ -21,19 +21,20 @@ SECTOR_BYTES = 512
 class DiskFault:
     observed: Evidence
     delay_s: float = 0.0
-    """How much longer making data durable takes."""
+    """The latency that is added to each sync."""
     full: bool = False
     failing: bool = False
-    """Data cannot be made durable: EIO."""
+    """Each sync fails with EIO."""
     torn: bool = False
-    """The next write of several sectors leaves out some, and the process ends with it."""
+    """The next write of several sectors is only partly executed, and the process then exits."""
     flipped_bits: bool = False
-    """A bit of everything that is written is wrong. The process ends with the fault: only then does
-    it read its files."""
+    """One bit of every write is flipped. The process exits when the fault expires, because it reads
+    its files only at startup.
+    """
 
 
 class DiskFaults:
-    """Shadows the methods of all files of this process."""
+    """Overrides the methods of all `SystemFile` objects in this process."""
 
     def __init__(self) -> None:
         self._faults: list[DiskFault] = []
@@ -93,7 +94,7 @@ class DiskFaults:
 
 
 def _torn(offset: int, data: bytes) -> tuple[int, bytes] | None:
-    """What is left of a write: the sectors before or behind one border. None if it has none."""
+    """Return the part of a write before or after a sector boundary; None if it crosses none."""
     first = SECTOR_BYTES - offset % SECTOR_BYTES
     borders = range(first, len(data), SECTOR_BYTES)
     if not borders:

@@ -1,4 +1,4 @@
-"""What a broken link does to the data on it."""
+"""The delay, loss and bandwidth of an impaired link."""
 
 from __future__ import annotations
 
@@ -9,27 +9,27 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Impairment:
-    """Each way. A lane is what has the bandwidth to itself, such as one direction."""
+    """Applies to both directions. Each lane, such as one direction, has the full bandwidth."""
 
     cut: bool = False
     delay_s: float = 0.0
     jitter_s: float = 0.0
     loss: float = 0.0
-    """The share of pieces that are lost."""
+    """The share of packets or segments that are lost."""
     bytes_per_s: float = 0.0
-    """Of each lane. 0: as many as it carries."""
+    """The bandwidth of each lane. 0 means unlimited."""
     _free_s: dict[Hashable, float] = field(default_factory=dict, init=False)
-    """By lane: when all that was sent has passed."""
+    """For each lane, the time at which its queue will be empty."""
 
     def latency_s(self, randomness: random.Random) -> float:
         return self.delay_s + randomness.uniform(0.0, self.jitter_s)
 
     def backlog_s(self, lane: Hashable, now_s: float) -> float:
-        """The seconds until all that was sent has passed."""
+        """Return the time until the lane's queue is empty."""
         return max(0.0, self._free_s.get(lane, now_s) - now_s)
 
     def queue(self, size_bytes: int, lane: Hashable, now_s: float) -> float:
-        """The seconds until these bytes have passed, behind those that were sent before."""
+        """Queue bytes on a lane, and return the time until they have been transmitted."""
         if not self.bytes_per_s:
             return 0.0
         wait_s = self.backlog_s(lane, now_s) + size_bytes / self.bytes_per_s

@@ -115,7 +115,7 @@ async def _end(number: int) -> None:
         _measure(injection)
     finally:
         await _awaited(undo())
-    log.warning("fault %s has ended", injection.fault)
+    log.warning("fault %s was removed", injection.fault)
 
 
 def _evidence(prefix: str) -> dict[str, Evidence]:

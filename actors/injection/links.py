@@ -1,8 +1,8 @@
-"""Links of a running process that are cut, slow, lossy or narrow for a while.
+"""Cuts, delays or throttles the connections that a running process opens.
 
-Concerns connections that this process opens. Those that are open when a fault begins end first, and
-the ones that follow feel it. Loss is felt as TCP shows it: a lost piece arrives one retransmission
-later, and what follows waits for it.
+Connections that are open when a fault begins are closed, and new connections are impaired. Loss is
+modelled as TCP presents it: a lost segment arrives one retransmission timeout later, and delays the
+segments after it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ RETRANSMISSION_S = 0.2
 
 @dataclass(frozen=True, eq=False)
 class LinkRule(Impairment):
-    """For links to these addresses, which share the bandwidth. A piece is lost once at most."""
+    """Impairs the links to some addresses, which share the bandwidth. A resent segment arrives."""
 
     to: frozenset[Address]
     observed: Evidence
@@ -56,7 +56,7 @@ class LinkFaults:
 
     @classmethod
     def of(cls, network: Network) -> LinkFaults:
-        """Puts itself before `network.connect`; without rules it changes nothing."""
+        """Return the network's rules, wrapping `network.connect` on first use."""
         found = vars(network).get("connect")
         if found is None:
             made = cls(network.connect)
@@ -111,7 +111,7 @@ class LinkFaults:
 
 
 class Lane:
-    """One direction of a link: pieces arrive late, but in order."""
+    """One direction of a link, which delays data but keeps its order."""
 
     def __init__(self, deliver: Callable[[bytes], None]) -> None:
         self._deliver = deliver
@@ -146,7 +146,7 @@ class Lane:
 
 
 class SlowLink(Relay):
-    """Feels the rules for its address."""
+    """A connection that applies the current rules for its address."""
 
     def __init__(self, address: Address, protocol: asyncio.Protocol, faults: LinkFaults) -> None:
         super().__init__(protocol)
@@ -160,7 +160,7 @@ class SlowLink(Relay):
         return queued_s + sum(rule.late_s(self._faults.randomness) for rule in rules)
 
     def mend(self) -> None:
-        """After the last rule for its address has ended, what is under way arrives at once."""
+        """Deliver all delayed data at once if no rule applies to this address any more."""
         if not self._faults.rules(self._address):
             self._in.flush()
             self._out.flush()
@@ -180,7 +180,7 @@ class SlowLink(Relay):
             self._transport.write(data)
 
     def close(self) -> None:
-        """After what is under way."""
+        """Close the connection after the delayed data has been sent."""
         self._tasks.run("close", self._close())
 
     async def _close(self) -> None:

@@ -1,7 +1,7 @@
-"""Kills Ray's own processes on this machine, and starts them again after a while.
+"""Kills Ray's own processes on this host, and restarts them after a given time.
 
-A raylet takes all components of its machine with it, so this file is also the program that does it.
-That stays in Ray's session: `raykube down` ends it with the rest.
+All components of a host exit with its raylet, so this module is also the detached program that does
+the work. That program stays in Ray's session, so `raykube down` stops it too.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SOCKETS = ("--raylet_socket_name", "--store_socket_name")
 
 @dataclass(frozen=True)
 class Daemon:
-    """One of Ray's processes, as it was started."""
+    """One of Ray's processes, with its command line and environment."""
 
     pid: int
     words: Sequence[str]
@@ -33,7 +33,7 @@ class Daemon:
 
     @classmethod
     def of(cls, pid: int) -> Daemon:
-        """Raises OSError if there is none."""
+        """Describe a running process. Raises OSError if it does not exist."""
         variables = (each.partition("=") for each in _read(pid, "environ"))
         return cls(pid, _read(pid, "cmdline"), {name: value for name, _, value in variables})
 
@@ -43,12 +43,12 @@ class Daemon:
 
     @property
     def session(self) -> str:
-        """Names the Ray cluster."""
+        """Return Ray's session directory, which identifies the Ray cluster."""
         return self.option("--session_dir") or self.option("--session-dir")
 
     @property
     def keeps_its_data(self) -> bool:
-        """Of Ray's head."""
+        """Return whether this head keeps its data in Redis or on disk."""
         in_redis = bool(self.option("--redis_address"))
         return in_redis or self.environment.get("RAY_gcs_storage") == "rocksdb"
 
@@ -62,7 +62,7 @@ class Daemon:
             return False
 
     def start_again(self) -> None:
-        """Unless somebody has."""
+        """Start the daemon with its original command, unless it has already been restarted."""
         if not any(self.is_like(other) for other in _daemons()):
             for path in map(self.option, _SOCKETS):
                 with suppress(FileNotFoundError):
@@ -70,7 +70,7 @@ class Daemon:
             subprocess.Popen(self._new_words(), env=self.environment, cwd="/")
 
     def _new_words(self) -> Sequence[str]:
-        """Ray takes no machine back under the id that it had."""
+        """Return the command with a new node ID, because Ray rejects the ID of a dead node."""
         old = self.option("--node_id")
         new = secrets.token_hex(len(old) // 2)
         return [word.replace(old, new) for word in self.words] if old else self.words
@@ -88,7 +88,7 @@ def _daemons() -> Iterator[Daemon]:
 
 
 def kill_raylet(for_s: float, end_file: str) -> None:
-    """That of this process: nothing runs on its machine until it is back."""
+    """Kill this process's raylet. No component runs on the host until the raylet restarts."""
     kill(own_raylet(), for_s, end_file)
 
 

@@ -1,4 +1,4 @@
-"""`Relay`: stands between a connection and its protocol, for links that misbehave."""
+"""A base class that intercepts the data between a transport and its protocol."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Relay(asyncio.Protocol):
         self.write(b"".join(parts))
 
     def __getattr__(self, name: str) -> Any:
-        """What else a transport can do, such as to abort, is the real one's."""
-        if name == "_transport":  # not connected yet
+        """Delegate all other transport methods, such as `abort`, to the real transport."""
+        if name == "_transport":  # The connection has not been made yet.
             raise AttributeError(name)
         return getattr(self._transport, name)

@@ -16,7 +16,7 @@ from actors.seams.randomness import Randomness, system_randomness
 
 @dataclass(frozen=True)
 class Seams:
-    """What a component may use of the world outside."""
+    """A component's only access to the outside world."""
 
     clock: Clock
     randomness: Randomness
@@ -25,7 +25,7 @@ class Seams:
 
 
 def system_seams() -> Seams:
-    """The real clock, entropy, sockets and files of this machine."""
+    """Return the real clock, entropy source, sockets and files of this host."""
     return Seams(SystemClock(), system_randomness(), SystemNetwork(), SystemDisk())
 
 

@@ -1,4 +1,4 @@
-"""The clock seam: monotonic time for durations, wall time for what people read."""
+"""The clock seam: monotonic time for durations, and wall time for timestamps."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class TimerHandle(Protocol):
 
 
 class Clock(Protocol):
-    """Seconds throughout. `now` never goes back; `wall` may jump."""
+    """All values are seconds. `now` is monotonic, and `wall` may jump."""
 
     def now(self) -> float: ...
 

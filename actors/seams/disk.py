@@ -1,4 +1,4 @@
-"""The disk seam: the few file operations that a durable log needs, each with its own duty."""
+"""The disk seam: the file operations that a durable log needs."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Disk(Protocol):
     def make_folder(self, path: str) -> None: ...
 
     def list(self, path: str) -> list[str]:
-        """Sorted names in a folder; empty if the folder does not exist."""
+        """Return the sorted names in a directory, or an empty list if it does not exist."""
         ...
 
     def exists(self, path: str) -> bool: ...
@@ -46,7 +46,7 @@ class Disk(Protocol):
     def remove(self, path: str) -> None: ...
 
     def sync_folder(self, path: str) -> None:
-        """Make creations, renames and removals in a folder durable."""
+        """Make the creations, renames and removals in a directory durable."""
         ...
 
 
@@ -89,7 +89,7 @@ class SystemFile:
 
 
 class SystemDisk:
-    """The files of this machine."""
+    """The real file system."""
 
     def open(self, path: str, *, create: bool = False) -> File:
         flags = os.O_CLOEXEC | (os.O_CREAT if create else 0)
@@ -98,7 +98,8 @@ class SystemDisk:
         except OSError as error:
             if create or error.errno not in (errno.EACCES, errno.EROFS):
                 raise
-            return SystemFile(os.open(path, flags | os.O_RDONLY))  # a backup, say
+            # For example, a read-only backup.
+            return SystemFile(os.open(path, flags | os.O_RDONLY))
 
     def make_folder(self, path: str) -> None:
         os.makedirs(path, mode=0o700, exist_ok=True)

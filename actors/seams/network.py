@@ -22,7 +22,7 @@ class Listener(Protocol):
         ...
 
     def steer(self, *, to_one: bool) -> None:
-        """Of several that share its port: whether one gets all connections, or each its share."""
+        """Send all connections to one of this port's listeners, or distribute them."""
         ...
 
 
@@ -71,7 +71,7 @@ class _ServerListener:
 
 
 class SystemNetwork:
-    """The sockets of this machine."""
+    """The real sockets of this host."""
 
     backlog = 1024
 

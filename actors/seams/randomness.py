@@ -9,10 +9,10 @@ Randomness = random.Random
 
 
 def system_randomness() -> Randomness:
-    """Entropy of the operating system; fit for keys, tokens and uids too."""
+    """Return the operating system's generator, which also suits keys, tokens and UIDs."""
     return random.SystemRandom()
 
 
 def seeded_randomness(seed: int | str) -> Randomness:
-    """The same numbers for the same seed, whatever PYTHONHASHSEED is."""
+    """Return a generator that depends only on the seed, and not on PYTHONHASHSEED."""
     return random.Random(str(seed))

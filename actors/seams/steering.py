@@ -1,4 +1,4 @@
-"""Which of the sockets that share an address gets a new connection, or a datagram."""
+"""Controls which of the sockets that share an address receives a connection or datagram."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ import struct
 _ATTACH = 51
 """SO_ATTACH_REUSEPORT_CBPF"""
 _RETURN = 0x06
-"""The one instruction of the filter: the number of the socket that is taken."""
+"""The filter's only instruction, which returns the index of the chosen socket."""
 _FIRST, _NONE = 0, 0xFFFFFFFF
-"""For a number that no socket has the kernel goes by its own rule: each has its share."""
+"""For an index that no socket has, the kernel distributes the traffic evenly."""
 
 
 def steer(shared: socket.socket, *, to_one: bool) -> None:
-    """All of them to one of the sockets, for as long as that is open, or to each its share.
+    """Send all traffic to one socket while it is open, or distribute it over all sockets.
 
-    Kernels that cannot do it leave it at the latter.
+    Kernels without this feature always distribute the traffic.
     """
     code = ctypes.create_string_buffer(
         struct.pack("HBBI", _RETURN, 0, 0, _FIRST if to_one else _NONE)

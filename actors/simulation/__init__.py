@@ -1,6 +1,6 @@
-"""The four seams in virtual time: whole clusters in one process, every fault chosen by a seed.
+"""The four seams in virtual time, for running whole clusters in one process from a seed.
 
-Belongs here: the virtual event loop, and clock, network and disk with their fault models; nothing
-in it knows what runs on it. Does not belong here: which faults to inject, workloads, checkers.
-Production code never imports this package.
+This package has the virtual event loop, and the clock, network and disk with their fault models.
+Workloads, checkers and the choice of faults belong to its users. Production code never imports this
+package.
 """

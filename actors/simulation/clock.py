@@ -1,4 +1,4 @@
-"""Clocks of simulated machines: each with its own rate and its own idea of the wall time."""
+"""The clocks of simulated hosts, each with its own rate and wall time offset."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EPOCH_S = 1_700_000_000.0
 
 
 class MachineClock:
-    """`rate`: seconds that it counts in one true second. It never goes back."""
+    """A monotonic clock that counts `rate` seconds per second of virtual time."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self._loop = loop
@@ -34,12 +34,12 @@ class MachineClock:
         self.rate = rate
 
     def jump(self, offset_s: float) -> None:
-        """Only the wall clock can jump."""
+        """Shift the wall clock. The monotonic clock is not affected."""
         self.wall_offset_s += offset_s
 
 
 class SimulatedClock:
-    """The clock seam of one process: its timers end with it and wait while it is paused."""
+    """The clock seam of one process. Its timers wait while it is paused, and stop when it dies."""
 
     def __init__(
         self, loop: VirtualLoop, machine: MachineClock, process: Process, trace: Trace

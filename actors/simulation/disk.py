@@ -1,7 +1,7 @@
-"""A disk in memory that forgets, tears, fails and fills up. Pure: faults come from a generator.
+"""An in-memory disk that can lose data, tear writes, fail and fill up. Faults are seeded. Pure.
 
-What a write did is durable only after `sync`, what a name is only after `sync_folder`. A power
-loss keeps an arbitrary part of the rest, in whole sectors and in any order.
+A write is durable only after `sync`, and a directory entry only after `sync_folder`. A power loss
+keeps an arbitrary subset of the remaining sectors.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from actors.seams.randomness import Randomness
 SECTOR_BYTES = 512
 NEWEST_BYTES = 1024
 _Write = tuple[int, bytes]
-"""(offset, data), or (size, b"") with size < 0 (complemented) for a change of size."""
+"""Either (offset, data), or (~size, b"") for a change of the file's size."""
 
 
 class _Image:
-    """Bytes of a file; zeros behind the last one written are not stored."""
+    """The content of a file. Trailing zeros are not stored."""
 
     def __init__(self) -> None:
         self.data = bytearray()
@@ -81,7 +81,7 @@ class MemoryFile:
         return self._inode.live.size
 
     def close(self) -> None:
-        """Says nothing about durability."""
+        """Do nothing: closing a file does not make it durable."""
 
     def _change(self, offset: int, data: bytes) -> None:
         self._inode.live.write(offset, data)
@@ -113,7 +113,7 @@ class MemoryDisk:
         return MemoryFile(self, self._names[path])
 
     def make_folder(self, path: str) -> None:
-        """Folders are implied."""
+        """Do nothing: directories exist implicitly."""
 
     def list(self, path: str) -> list[str]:
         names = [p.removeprefix(path + "/") for p in self._names if p.startswith(path + "/")]
@@ -131,7 +131,7 @@ class MemoryDisk:
         self._rename([(path, None)])
 
     def sync_folder(self, path: str) -> None:
-        """Journalled: what happened before in other folders becomes durable, too."""
+        """Make all earlier changes of names durable, in any directory, as a journal does."""
         self._apply_names(self._changes)
         self._changes = []
 
@@ -168,21 +168,20 @@ class MemoryDisk:
     # ---- faults
 
     def crash(self) -> None:
-        """Power loss. Of what was not synced, names keep a prefix and writes any part."""
+        """Lose power: keep a prefix of the unsynced name changes, and any of the writes."""
         kept = self._randomness.randint(0, len(self._changes))
         if kept and self._changes[kept - 1][1] is None and kept < len(self._changes):
-            kept += 1  # both halves of a rename, or one removal and what followed it
+            kept += 1  # A rename consists of two changes, which must stay together.
         self._apply_names(self._changes[:kept])
         self._names, self._changes = dict(self._durable_names), []
         for inode in self._names.values():
             self._lose(inode)
 
     def flip_bit(self, suffix: str, newest: bool = False) -> str | None:
-        """Damage what a file named like `suffix` holds durably; its path.
+        """Flip a durable bit in a file whose name has the suffix, and return the file's path.
 
-        `newest`: at the end of the last of them.
-
-        For a machine that is off: what was not synced is gone, too.
+        With `newest`, the bit is at the end of the last such file. The host must be off, because
+        unsynced data is discarded too.
         """
         files = [(p, i) for p, i in sorted(self._names.items()) if p.endswith(suffix)]
         files = [(p, i) for p, i in files if any(i.durable.data)]
@@ -208,7 +207,7 @@ class MemoryDisk:
         inode.live = inode.durable.copy()
 
     def _tear(self, image: _Image, offset: int, data: bytes) -> None:
-        """Sectors reach the disk wholly or not at all, in any order."""
+        """Apply a random subset of a write's sectors."""
         end = offset + len(data)
         for start in range(offset - offset % SECTOR_BYTES, end, SECTOR_BYTES):
             if self._randomness.random() < 0.5:

@@ -1,4 +1,4 @@
-"""An asyncio event loop whose time jumps to the next timer: no waiting, no I/O, one order."""
+"""A deterministic asyncio event loop without I/O, whose time jumps to the next timer."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ RESOLUTION_S = 1e-9
 
 
 class Deadlock(RuntimeError):
-    """Nothing is ready, and no timer will ever change that."""
+    """No callback is ready and no timer is set, so the simulation cannot continue."""
 
 
 class _Idle:
-    """Where another loop waits for sockets, this one lets virtual time pass."""
+    """A selector that advances virtual time instead of waiting for sockets."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self._loop = loop
@@ -43,10 +43,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._now_s += duration_s
 
     def _process_events(self, event_list: list[Any]) -> None:
-        """There are none."""
+        """Do nothing: this loop has no I/O events."""
 
     def _write_to_self(self) -> None:
-        """Nothing sleeps that would have to be woken."""
+        """Do nothing: this loop never blocks, so it needs no wake-up."""
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:  # type: ignore[override]
         """Run CPU-bound work inline, in no virtual time. Refuse all other threads."""

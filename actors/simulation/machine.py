@@ -1,4 +1,4 @@
-"""A simulated machine: a clock and a disk that outlive the programs that run on it."""
+"""A simulated host, whose clock and disk outlive its processes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from actors.simulation.process import Process
 
 
 class Machine:
-    """Starts processes, one at a time, and stops them in the ways in which machines do."""
+    """Runs one process at a time, which can be paused, killed or lose power."""
 
     def __init__(self, name: str, fabric: Fabric, seed: str) -> None:
         self.name, self.fabric = name, fabric
@@ -24,7 +24,7 @@ class Machine:
         self.disk = MemoryDisk(seeded_randomness(f"{self._seed}/disk"))
         self.process: Process | None = None
         self.operations_left: int | None = None
-        """Power fails at the operation on the disk that makes this negative."""
+        """The number of disk operations that still succeed before the power fails."""
 
     def boot(self) -> Seams:
         process = self.process = self.fabric.running[self.name] = Process(self.name)
@@ -36,7 +36,7 @@ class Machine:
         return Seams(clock, randomness, network, _ProcessDisk(self, process))
 
     def kill(self, *, power_loss: bool) -> None:
-        """End the process; with `power_loss`, also forget what the disk had not made durable."""
+        """Kill the process. With `power_loss`, also discard data that is not durable."""
         if self.process is None:
             return
         self.process.kill()
@@ -56,13 +56,13 @@ class Machine:
             self.fabric.heal()
 
     def touch_disk(self, process: Process, operation: str, facts: tuple[Any, ...]) -> None:
-        """Before every operation: is there a machine to do it?"""
+        """Count a disk operation. Raises OSError if the process is dead or the power fails now."""
         if process.alive and self.operations_left is not None:
             self.operations_left -= 1
             if self.operations_left < 0:
                 self.kill(power_loss=True)
         if not process.alive:
-            raise OSError(errno.EIO, "the machine is off")
+            raise OSError(errno.EIO, "the host is off")
         self.fabric.trace.add(self.fabric.loop.time(), "disk", self.name, operation, *facts)
 
 

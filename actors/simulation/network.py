@@ -1,7 +1,8 @@
-"""TCP between simulated machines: delayed, stalled by partitions, reset; never reordered inside.
+"""Simulates TCP between hosts, with delays, partitions and resets. A stream is never reordered.
 
-A lost packet of TCP is a delay (it is sent again) and a cut link a stall, ended by healing or by
-a reset. A machine that lost power answers nothing; back again, it resets what it does not know.
+A lost packet appears as a delay, because TCP resends it. A cut link stalls its connections until it
+heals or they are reset. A host without power does not respond, and after its restart it resets the
+connections that it does not know.
 """
 
 from __future__ import annotations
@@ -25,17 +26,17 @@ SYN_RETRIES = 6
 
 
 class Fabric:
-    """All links. `cut` holds directed pairs of machines; call `heal` after changing it."""
+    """All links. `cut` holds directed pairs of hosts; call `heal` after changing it."""
 
     def __init__(self, loop: VirtualLoop, randomness: Randomness, trace: Trace) -> None:
         self.loop, self.randomness, self.trace = loop, randomness, trace
         self.cut: set[tuple[str, str]] = set()
         self.delay_s = (0.0002, 0.002)
         self.slow: dict[tuple[str, str], tuple[float, float]] = {}
-        """Delays of directed pairs of machines that differ from `delay_s`."""
+        """Overrides `delay_s` for directed pairs of hosts."""
         self.loss = 0.0
         self.lossy: dict[tuple[str, str], float] = {}
-        """Losses of directed pairs of machines that differ from `loss`."""
+        """Overrides `loss` for directed pairs of hosts."""
         self.sent: Counter[tuple[str, str]] = Counter()
         """The number of segments that were sent on each directed link."""
         self.running: dict[str, Process] = {}
@@ -43,7 +44,7 @@ class Fabric:
         self.listeners: dict[tuple[str, int], _Listener] = {}
         self.ends: dict[End, None] = {}
         self.loaded: dict[_Pipe, None] = {}
-        """Those with bytes on their way, whatever has become of their ends."""
+        """The pipes that have data in flight, even if their connections are closed."""
 
     def transit_s(self, source: str, target: str) -> float:
         self.sent[source, target] += 1
@@ -58,7 +59,7 @@ class Fabric:
             pipe.arm()
 
     def reset_some(self, source: str, target: str, share: float) -> None:
-        """Break some of the connections between two machines."""
+        """Reset a share of the connections between two hosts."""
         for end in list(self.ends):
             route = end.process.host, end.peer.process.host
             if route == (source, target) and self.randomness.random() < share:
@@ -66,9 +67,9 @@ class Fabric:
                 end.peer.lose(ConnectionResetError("reset"))
 
     def break_senders(self, source: str, target: str, late_s: float) -> None:
-        """The source loses its connections; what it has sent arrives, but late, and then a reset.
+        """Break the source's connections. Data in flight arrives late, followed by a reset.
 
-        So bytes of a connection may come behind those of the one that took its place.
+        Data of an old connection can therefore arrive after data of its replacement.
         """
         for end in list(self.ends):
             if (end.process.host, end.peer.process.host) == (source, target):
@@ -77,7 +78,7 @@ class Fabric:
                 end.lose(ConnectionResetError("reset"))
 
     def ended(self, process: Process, *, silently: bool) -> None:
-        """A process is gone: the kernel resets its connections, unless there is no power."""
+        """Reset a dead process's connections, unless its host has lost power."""
         for end in [end for end in self.ends if end.process is process]:
             if not silently:
                 end.out.send(None)
@@ -85,7 +86,7 @@ class Fabric:
 
 
 class _Pipe:
-    """One direction of a connection. `None` in it is a reset."""
+    """One direction of a connection. `None` in its queue represents a reset."""
 
     def __init__(self, fabric: Fabric, source: End) -> None:
         self._fabric, self._source = fabric, source
@@ -109,7 +110,7 @@ class _Pipe:
         self.size_bytes = 0
 
     def hold(self, delay_s: float) -> None:
-        """What is on its way takes longer."""
+        """Delay the data in flight."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -256,7 +257,7 @@ class _Listener:
             del self._fabric.listeners[self._address]
 
     def steer(self, *, to_one: bool) -> None:
-        """It is alone at its port."""
+        """Do nothing: simulated listeners never share a port."""
 
 
 class SimulatedNetwork:
@@ -290,7 +291,7 @@ class SimulatedNetwork:
         await self._reach(host)
         listener = self._fabric.listeners.get((host, port))
         if listener is None or not listener.process.alive:
-            raise ConnectionRefusedError(f"nobody listens on {host}:{port}")
+            raise ConnectionRefusedError(f"nothing listens on {host}:{port}")
         near, far = End(self._fabric, self._process), End(self._fabric, listener.process)
         near.peer, far.peer = far, near
         listener.process.run(lambda: far.begin(listener.factory()))
@@ -299,7 +300,7 @@ class SimulatedNetwork:
         return near, protocol
 
     async def _reach(self, host: str) -> None:
-        """The handshake: packets that get no answer are repeated, at growing intervals."""
+        """Simulate the handshake, which is retried at growing intervals until the host responds."""
         own = self._process.host
         for attempt in range(SYN_RETRIES):
             there_s, back_s = self._fabric.transit_s(own, host), self._fabric.transit_s(host, own)
@@ -308,7 +309,7 @@ class SimulatedNetwork:
             if host in self._fabric.running and not ways & self._fabric.cut:
                 return
             await self._clock.sleep(float(2**attempt))
-        raise TimeoutError(f"{host} does not answer")
+        raise TimeoutError(f"{host} does not respond")
 
     async def listen_udp(
         self, host: str, port: int, factory: ProtocolFactory, *, reuse_port: bool = False

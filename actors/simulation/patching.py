@@ -1,4 +1,4 @@
-"""How a bug is planted: an attribute is replaced while it is there."""
+"""Plants bugs by temporarily replacing attributes."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ Patch = Callable[[], contextlib.AbstractContextManager[Any]]
 
 
 def replace(owner: Any, name: str, make: Callable[[Any], Any]) -> Patch:
-    """Replace `owner.name` by what `make` builds around the original."""
+    """Return a patch that replaces `owner.name` by `make(original)`."""
     return lambda: mock.patch.object(owner, name, make(getattr(owner, name)))
 
 
 def several(*patches: Patch) -> Patch:
-    """All of them at once: one bug may need more than one place."""
+    """Combine patches, for a bug that needs changes in several places."""
 
     def plant() -> contextlib.AbstractContextManager[Any]:
         stack = contextlib.ExitStack()

@@ -1,4 +1,4 @@
-"""One life of a program on a simulated machine: killed, it does nothing any more."""
+"""One run of a program on a simulated host. After a kill, none of its callbacks run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Process:
         self._deferred: list[tuple[Callable[..., Any], tuple[Any, ...]]] = []
 
     def run(self, callback: Callable[..., Any], *args: Any) -> None:
-        """Now; later if it is paused; never if it is dead."""
+        """Run a callback now, defer it while the process is paused, or drop it if it is dead."""
         if not self.alive:
             return
         if self.paused:
@@ -25,7 +25,7 @@ class Process:
             callback(*args)
 
     def pause(self) -> None:
-        """As SIGSTOP does: time goes on for others, and for its clock."""
+        """Pause the process as SIGSTOP does. Its clock keeps running."""
         self.paused = True
 
     def resume(self) -> None:

@@ -1,4 +1,4 @@
-"""What happened in a simulation, as one hash: two runs are the same if it is."""
+"""Hashes the events of a simulation, so that two runs can be compared."""
 
 from __future__ import annotations
 
