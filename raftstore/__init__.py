@@ -1,6 +1,6 @@
 """The etcd role: a replicated, revisioned key-value store with watches and leases.
 
-Belongs here: consensus (`raft`, the only place that knows PySyncObj), multi-version state
-(`mvcc`, pure), the member that serves clients, and the client. Does not belong here: anything
-that knows what Kubernetes is, or how members are placed and supervised.
+`raft` has the consensus and is the only user of PySyncObj, and `mvcc` has the pure multi-version
+state. The package also has the member that serves clients, and the client. It knows nothing about
+Kubernetes, or about how members are placed and supervised.
 """

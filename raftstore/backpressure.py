@@ -1,4 +1,4 @@
-"""Makes answers only as fast as their client reads them, so that a slow client costs no memory."""
+"""Produces responses only as fast as the client reads them, so a slow client costs no memory."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from collections import deque
 from collections.abc import Callable
 
 MAX_MADE_BYTES = 4 << 20
-"""In one turn of the event loop: only after it is known whether the client reads them."""
+"""The limit per event loop iteration. Only the next iteration shows whether the client reads."""
 
 
 class Backpressure:
-    """Of one connection: runs the work that makes its answers, in order."""
+    """Runs the work that produces one connection's responses, in order."""
 
     def __init__(self, takes: Callable[[], bool]) -> None:
-        """`takes`: whether the client reads what is sent."""
+        """`takes` returns whether the client currently keeps up with the output."""
         self._takes = takes
         self._owed: deque[Callable[[], None]] = deque()
         self._made_bytes = 0
         self._scheduled = False
 
     def run(self, work: Callable[[], None]) -> None:
-        """At once, or when the client has read the answers before it."""
+        """Run `work` now, or defer it until the client has read the earlier responses."""
         if self._owed or self._made_bytes > MAX_MADE_BYTES or not self._takes():
             self._owed.append(work)
             self._go_on_soon()
@@ -29,11 +29,11 @@ class Backpressure:
             work()
 
     def made(self, size_bytes: int) -> None:
-        """Call it for every answer."""
+        """Account for a response. Call this for every response."""
         self._made_bytes += size_bytes
 
     def go_on(self) -> None:
-        """To be called when the client takes answers again."""
+        """Run the deferred work. Call this when the client reads again."""
         self._scheduled = False
         self._made_bytes = 0
         while self._owed and self._made_bytes <= MAX_MADE_BYTES and self._takes():
@@ -42,7 +42,7 @@ class Backpressure:
             self._go_on_soon()
 
     def forget(self) -> None:
-        """The client is gone."""
+        """Discard the deferred work, because the client has disconnected."""
         self._owed.clear()
 
     def _go_on_soon(self) -> None:

@@ -18,7 +18,7 @@ MAX_BATCH_BYTES = 1 << 20
 MAX_WAITING = 20_000
 
 Reply = Callable[[bytes], None]
-"""Called once with a packed answer (see `wire.answer`)."""
+"""Called once with a packed response: see `wire.answer`."""
 
 
 class Batcher:
@@ -33,7 +33,7 @@ class Batcher:
         self._scheduled = False
 
     def add(self, request: Request, reply: Reply) -> None:
-        """Requests that come in one turn of the loop share a batch. Raises Unavailable."""
+        """Queue a request for the batch of this event loop iteration. Raises Unavailable."""
         if len(self._waiting) >= MAX_WAITING:
             raise Unavailable("too many writes are waiting")
         self._waiting.append((request, reply))
@@ -76,5 +76,5 @@ class Batcher:
         if outcome is Outcome.REFUSED:
             return NotLeader(self._leader_address())
         if outcome is Outcome.UNKNOWN:
-            return UnknownOutcome("leadership changed before the write was answered")
+            return UnknownOutcome("leadership changed before the write was acknowledged")
         return InvalidRequest(f"the store could not execute this: {result!r}")

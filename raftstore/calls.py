@@ -1,7 +1,7 @@
-"""The calls of a store client, built on three primitives: execute, command and query.
+"""The methods of a store client, built on three primitives: execute, command and query.
 
-`StoreClient` implements them over the network, `testing.MemoryStore` in this process, so every call
-means the same with both.
+`StoreClient` implements the primitives over the network and `testing.MemoryStore` in this process,
+so every method behaves the same on both.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class StoreCalls(ABC):
 
     @abstractmethod
     async def execute(self, op: Op, *, serializable: bool = False) -> Any:
-        """The result of any operation; `serializable` concerns what only reads."""
+        """Execute any operation and return its result. `serializable` applies only to reads."""
 
     @abstractmethod
     async def command(self, operation: Sequence[Any]) -> Any:
@@ -44,7 +44,7 @@ class StoreCalls(ABC):
 
     @abstractmethod
     async def query(self, operation: Sequence[Any], *, serializable: bool = False) -> Any:
-        """Ask about the state (see `wire.Kind`, from 20 on)."""
+        """Read the state: see the values of `wire.Kind` from 20 on."""
 
     # ---- keys
 
@@ -94,7 +94,7 @@ class StoreCalls(ABC):
         await self.command([Kind.LEASE_REVOKE, lease_id])
 
     async def lease_list(self) -> list[int]:
-        """The ids of all leases, in the order in which they were granted."""
+        """Return the IDs of all leases, in the order in which they were granted."""
         found: list[int] = await self.query([Kind.LEASES])
         return found
 
@@ -112,7 +112,7 @@ class StoreCalls(ABC):
     # ---- users and roles
 
     async def auth_change(self, action: str, *arguments: Any) -> None:
-        """One of the changes that `mvcc.auth.Auth` knows. Raises AuthError."""
+        """Change users or roles by an action of `mvcc.auth.Auth`. Raises AuthError."""
         await self.command([Kind.AUTH, action, *arguments])
 
     async def auth_status(self) -> AuthStatus:
@@ -123,7 +123,7 @@ class StoreCalls(ABC):
         return found
 
     async def user_roles(self, name: str) -> list[str]:
-        """Raises UserNotFound."""
+        """Return the names of a user's roles. Raises UserNotFound."""
         found: list[str] = await self._auth("user", name)
         return found
 
@@ -132,7 +132,7 @@ class StoreCalls(ABC):
         return found
 
     async def role_permissions(self, name: str) -> list[Permission]:
-        """Raises RoleNotFound."""
+        """Return a role's permissions. Raises RoleNotFound."""
         return [Permission(*fields) for fields in await self._auth("role", name)]
 
     async def role_grant(

@@ -1,8 +1,8 @@
-"""`StoreClient`: the store over the network. Follows the leader; safe to retry by construction.
+"""The store's network client, which follows the leader and retries safely.
 
-Reads are simply repeated. Writes are numbered in a session, so that one repeated after a lost
-connection is executed once (see `mvcc.sessions`). What stays unknown when time is up is told as
-`UnknownOutcome`, and only what surely did not happen as `Unavailable`.
+Reads are simply repeated. Writes are numbered within a session, so a write that is repeated after a
+lost connection is executed once (see `mvcc.sessions`). At the timeout, the client raises
+`Unavailable` only if the write certainly did not happen, and `UnknownOutcome` otherwise.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ __all__ = ["Store", "StoreClient"]
 
 
 class _Session:
-    """Numbers of the writes of one session; `floor` is the lowest that is still open."""
+    """Numbers the writes of one session. `floor` is the lowest number without a response."""
 
     def __init__(self, client: int) -> None:
         self.client = client
@@ -72,7 +72,7 @@ class _Session:
 
 
 class StoreClient(StoreCalls):
-    """`endpoints`: client addresses of the members; `timeout_s` bounds every call but `watch`."""
+    """`endpoints` are the members' client addresses. `timeout_s` limits all calls but `watch`."""
 
     def __init__(
         self,
@@ -89,7 +89,7 @@ class StoreClient(StoreCalls):
         self._connector: Connector | None = None
 
     async def start(self, seams: Seams) -> None:
-        """Connects in the background: returns at once, whether or not a member is up."""
+        """Start connecting in the background. This returns even if no member is up."""
         self._seams = seams
         self._connector = Connector(seams, self._endpoints, self._tls)
         self._connector.start()
@@ -160,13 +160,13 @@ class StoreClient(StoreCalls):
         return await self._connection(None)
 
     async def request_progress(self) -> None:
-        """Have every watch that is up to date yield an empty batch with its revision."""
+        """Make every watch that is up to date yield an empty batch with the current revision."""
         await self._repeat("progress", [])
 
     # ---- leases
 
     async def lease_keep_alive(self, lease_id: int) -> Lease:
-        """Raises LeaseNotFound if it has expired."""
+        """Renew a lease. Raises LeaseNotFound if it has expired."""
         return wire.decode_lease(await self._repeat("keep_alive", [lease_id]))
 
     async def lease_time_to_live(self, lease_id: int) -> Lease:
@@ -175,21 +175,21 @@ class StoreClient(StoreCalls):
     # ---- members
 
     async def status(self) -> list[MemberStatus]:
-        """Of every endpoint; one that does not answer has `healthy` false and no name."""
+        """Return each endpoint's status. One that does not respond is unhealthy and has no name."""
         return list(await asyncio.gather(*map(self._status_of, self._endpoints)))
 
     async def member_list(self, linearizable: bool = True) -> Members:
-        """The members that count now; without `linearizable` as the member asked knows them."""
+        """Return the current members. Without `linearizable`, the list may be stale."""
         found = wire.decode_members(await self._repeat("member_list", [linearizable]))
         if self._connector is not None:
             self._connector.learn([a for m in found.members for a in m.client_addresses])
         return found
 
     async def member_add(self, peer_addresses: Sequence[str], learner: bool = False) -> AddedMember:
-        """A member that has not started yet: it starts in state `existing` at these addresses.
+        """Add a member, which must then start in the state `existing` at these addresses.
 
-        Raises PeerAddressExists, BadPeerAddress, TooManyLearners, NotEnoughStarted,
-        UnhealthyCluster, and like all changes of the members Unavailable, UnknownOutcome.
+        Raises PeerAddressExists, BadPeerAddress, TooManyLearners, NotEnoughStarted or
+        UnhealthyCluster. Every membership change can also raise Unavailable or UnknownOutcome.
         """
         nonce = self._seams.randomness.getrandbits(62)
         members = await self._change_members("add", list(peer_addresses), learner, nonce)
@@ -197,24 +197,27 @@ class StoreClient(StoreCalls):
         return AddedMember(next(m for m in members.members if m.id == added), members)
 
     async def member_remove(self, member_id: int) -> Members:
-        """It stops; its folder is of no use any more.
+        """Remove a member. It stops, and its data directory cannot be used again.
 
-        Raises MemberNotFound, NotEnoughStarted, UnhealthyCluster.
+        Raises MemberNotFound, NotEnoughStarted or UnhealthyCluster.
         """
         return await self._change_members("remove", member_id, repeated=MemberNotFound)
 
     async def member_promote(self, member_id: int) -> Members:
-        """Have a learner vote. Raises MemberNotFound, MemberNotLearner, LearnerNotReady."""
+        """Make a learner a voter. Raises MemberNotFound, MemberNotLearner or LearnerNotReady."""
         return await self._change_members("promote", member_id, repeated=MemberNotLearner)
 
     async def member_update(self, member_id: int, peer_addresses: Sequence[str]) -> Members:
-        """Where the others reach it. Raises MemberNotFound, PeerAddressExists, BadPeerAddress."""
+        """Change a member's peer addresses.
+
+        Raises MemberNotFound, PeerAddressExists or BadPeerAddress.
+        """
         return await self._change_members("update", member_id, list(peer_addresses))
 
     async def _change_members(
         self, action: str, *arguments: Any, repeated: type[StoreError] | None = None
     ) -> Members:
-        """`repeated`: what a change that was made before, maybe by us, is refused with."""
+        """Change the membership. On a retry, the error `repeated` means that it has succeeded."""
         attempts = 0
 
         def attempt() -> Sequence[Any]:
@@ -230,7 +233,7 @@ class StoreClient(StoreCalls):
             return await self.member_list()
 
     async def move_leader(self, target_id: int) -> None:
-        """Have another member lead; writes pause meanwhile. Raises MemberNotFound, Unavailable."""
+        """Transfer the leadership; writes pause meanwhile. Raises MemberNotFound, Unavailable."""
         await self._repeat("move_leader", [target_id])
 
     async def _status_of(self, endpoint: str) -> MemberStatus:
@@ -241,20 +244,20 @@ class StoreClient(StoreCalls):
                 return MemberStatus("", endpoint, "", 0, 0, 0, 0, 0, False)
 
     def member(self, endpoint: str, timeout_s: float = STATUS_TIMEOUT_S) -> MemberClient:
-        """A client of one member; to be closed by who asked for it."""
+        """Return a client of one member. The caller must close it."""
         return MemberClient(self._seams, endpoint, self._tls, timeout_s)
 
     # ---- one request
 
     async def _repeat(self, method: str, arguments: Sequence[Any]) -> Any:
-        """A request that may be executed any number of times."""
+        """Send an idempotent request, retrying until the timeout."""
         try:
             return await self._until_answered(method, lambda: arguments)
         except UnknownOutcome as error:
             raise Unavailable("no answer in time") from error
 
     async def command(self, operation: Sequence[Any]) -> Any:
-        """Execute exactly once, or raise."""
+        """Execute a write exactly once, or raise."""
         packed = wire.pack(operation)
         async with self._in_flight:
             while True:
@@ -266,7 +269,7 @@ class StoreClient(StoreCalls):
                         self._session = None
 
     async def _write_in(self, session: _Session, packed: bytes) -> Any:
-        """Raises SessionExpired if the write was surely not executed, and may be in another."""
+        """Write in a session. After SessionExpired, it is safe to retry in a new session."""
         sequence = session.begin()
         try:
             return await self._until_answered(
@@ -285,7 +288,7 @@ class StoreClient(StoreCalls):
             return self._session
 
     async def _until_answered(self, method: str, arguments: Callable[[], Sequence[Any]]) -> Any:
-        """Repeat over connections until answered. Raises UnknownOutcome if it was ever sent."""
+        """Retry a request until it gets a response. Raises UnknownOutcome if it was ever sent."""
         deadline_s = self._seams.clock.now() + self._timeout_s
         maybe_applied = False
         while True:
@@ -312,7 +315,7 @@ class StoreClient(StoreCalls):
             await self._seams.clock.sleep(RETRY_S)
 
     async def _connection(self, deadline_s: float | None) -> ServerConnection:
-        """The connection to the leader, as far as known. Raises Unavailable at the deadline."""
+        """Return the connection to the presumed leader. Raises Unavailable at the deadline."""
         assert self._connector is not None, "the client is not started"
         connection = self._connector.current
         if connection is not None:

@@ -1,7 +1,8 @@
-"""Automatic compaction: the member that leads forgets old versions, by age or by number.
+"""Automatic compaction, in which the leader discards old revisions by age or by count.
 
-As in etcd (`--auto-compaction-mode`, `--auto-compaction-retention`): in mode "periodic" history
-of the last `retention` seconds stays, in mode "revision" the last `retention` revisions do.
+As with etcd's `--auto-compaction-mode` and `--auto-compaction-retention`, the mode "periodic" keeps
+the last `retention` seconds of history, and the mode "revision" keeps the last `retention`
+revisions.
 """
 
 from __future__ import annotations
@@ -13,19 +14,19 @@ from typing import Any, Literal, NamedTuple
 from raftstore.errors import InvalidRequest
 
 SAMPLES = 10
-"""Per retention time: how finely the age of a revision is known."""
+"""The number of revision samples per retention period."""
 REVISION_CHECK_S = 300.0
 
 
 class CompactionPolicy(NamedTuple):
-    """`retention`: seconds or revisions, according to the mode."""
+    """`retention` is in seconds or in revisions, depending on the mode."""
 
     mode: Literal["off", "periodic", "revision"] = "off"
     retention: float = 0
 
     @classmethod
     def of(cls, setting: Mapping[str, Any] | None) -> CompactionPolicy:
-        """From a member's setting `{"mode": ..., "retention": ...}`. Raises InvalidRequest."""
+        """Read the member setting `{"mode": ..., "retention": ...}`. Raises InvalidRequest."""
         policy = cls(**(setting or {}))
         if policy.mode not in ("off", "periodic", "revision"):
             raise InvalidRequest(f"unknown mode of compaction {policy.mode!r}")
@@ -35,21 +36,21 @@ class CompactionPolicy(NamedTuple):
 
     @property
     def interval_s(self) -> float:
-        """How often to look."""
+        """Return the interval between two checks."""
         if self.mode == "periodic":
             return min(self.retention / SAMPLES, REVISION_CHECK_S)
         return REVISION_CHECK_S
 
 
 class Compactions:
-    """Decides; `due` is asked every `policy.interval_s`."""
+    """Decides when to compact. Call `due` every `policy.interval_s`."""
 
     def __init__(self, policy: CompactionPolicy) -> None:
         self._policy = policy
         self._samples: deque[tuple[float, int]] = deque()
 
     def due(self, now_s: float, revision: int, compacted_revision: int) -> int:
-        """The revision to compact to now; 0: none."""
+        """Return the revision to compact to now, or 0 if no compaction is due."""
         if self._policy.mode == "revision":
             target = revision - int(self._policy.retention)
         else:
@@ -57,7 +58,7 @@ class Compactions:
         return target if target > max(compacted_revision, 0) else 0
 
     def _old_revision(self, now_s: float, revision: int) -> int:
-        """The newest revision that is known to be older than the retention."""
+        """Return the newest revision that is known to be older than the retention."""
         self._samples.append((now_s, revision))
         found = 0
         while self._samples and self._samples[0][0] <= now_s - self._policy.retention:

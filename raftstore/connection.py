@@ -28,7 +28,7 @@ PING_S = 1.0
 PING_TIMEOUT_S = 1.0
 CONNECT_TIMEOUT_S = 2.0
 STAGGER_S = 0.25
-"""Ask the next member as well after this time without an answer (RFC 8305, 5)."""
+"""After this time without a response, the next member is tried too (RFC 8305, section 5)."""
 BACK_OFF_S = (0.02, 0.5)
 NEVER_S = float("inf")
 T = TypeVar("T")
@@ -36,7 +36,7 @@ _logger = logging.getLogger(__name__)
 
 
 class ConnectionLost(Exception):
-    """`sent`: the request may have reached the member."""
+    """The connection was lost. If `sent` is true, the request may have reached the member."""
 
     def __init__(self, sent: bool) -> None:
         super().__init__("connection to a member was lost")
@@ -107,7 +107,7 @@ async def whole(response: Any) -> Any:
 
 
 class ServerConnection(FrameProtocol):
-    """Requests in flight are told apart by their ids."""
+    """A pipelined connection to a member. Responses are matched to requests by ID."""
 
     max_frame_bytes = (1 << 32) - 1
 
@@ -121,7 +121,9 @@ class ServerConnection(FrameProtocol):
         self._timer_due_s = NEVER_S
         self.lost = asyncio.Event()
         self.nudge = asyncio.Event()
-        """Wakes the connection's task: it was lost, given up, or is due for a ping."""
+        """Wakes the connection's task when the connection is lost or abandoned, or a ping is
+        due.
+        """
 
     async def request(
         self, method: str, arguments: Sequence[Any], deadline_s: float = NEVER_S
@@ -150,7 +152,7 @@ class ServerConnection(FrameProtocol):
         return wire.answer(response)
 
     def _arm(self, due_s: float) -> None:
-        """One timer serves all requests: most are answered long before it fires."""
+        """Set the one timer that serves all requests, since most of them finish long before it."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
@@ -167,13 +169,13 @@ class ServerConnection(FrameProtocol):
             self._arm(due_s)
 
     def post(self, method: str, arguments: Sequence[Any]) -> int:
-        """Send without awaiting; the request's id."""
+        """Send a request without waiting for its response, and return its ID."""
         self._next_id += 1
         self.send((self._next_id, method, *arguments))
         return self._next_id
 
     async def stream(self, method: str, arguments: Sequence[Any]) -> AsyncGenerator[Any, None]:
-        """Answers to one request until closed. Raises what ends it, or ConnectionLost."""
+        """Yield the responses to a streaming request. Raises its error, or ConnectionLost."""
         request_id = self.post(method, arguments)
         stream = self._streams[request_id] = _Stream()
         try:
@@ -220,7 +222,7 @@ class ServerConnection(FrameProtocol):
 
 
 async def dial(seams: Seams, endpoint: str, context: ssl.SSLContext | None) -> ServerConnection:
-    """Raises OSError, TimeoutError."""
+    """Connect to a member. Raises OSError or TimeoutError."""
     host, port = split_address(endpoint)
     async with asyncio.timeout(CONNECT_TIMEOUT_S):
         _, connection = await seams.network.connect(
@@ -232,18 +234,18 @@ async def dial(seams: Seams, endpoint: str, context: ssl.SSLContext | None) -> S
 
 
 class Connector:
-    """Keeps one connection to the member that leads; hints shorten the search."""
+    """Maintains one connection to the leader. Hints from followers shorten the search."""
 
     def __init__(
         self, seams: Seams, endpoints: Sequence[str], context: ssl.SSLContext | None
     ) -> None:
         self._seams, self._endpoints, self._tls = seams, list(endpoints), context
-        self._learned: list[str] = []  # members that were added since
+        self._learned: list[str] = []  # Members that were added after the client started.
         self.current: ServerConnection | None = None
         self._hint = ""
         self._position = 0
         self._asked: dict[str, asyncio.Task[ServerConnection | None]] = {}
-        """Members that have not answered yet."""
+        """The pending attempts, by endpoint."""
         self._changed = asyncio.Event()
         self._tasks = Tasks(seams.clock)
 
@@ -262,14 +264,14 @@ class Connector:
         return self.current
 
     def leave(self, connection: ServerConnection, leader_address: str) -> None:
-        """This member does not lead (any more)."""
+        """Abandon the connection to a member that is not the leader, and try the hint next."""
         self._hint = leader_address
         if connection is self.current:
             self.current = None
             connection.nudge.set()
 
     def learn(self, addresses: Sequence[str]) -> None:
-        """Ask for the members' current addresses: they may have changed."""
+        """Add the members' current addresses to the endpoints that are searched."""
         self._learned = [address for address in addresses if address not in self._endpoints]
 
     async def _keep_connected(self) -> None:
@@ -285,7 +287,7 @@ class Connector:
             await self._use(connection)
 
     async def _try_next(self) -> ServerConnection | None:
-        """Ask one more member whether it leads, and wait a little for all that were asked."""
+        """Ask one more member whether it leads, and wait briefly for all pending attempts."""
         endpoint = self._next_endpoint()
         if endpoint not in self._asked:
             self._asked[endpoint] = self._tasks.run("leader search", self._ask(endpoint), endpoint)
@@ -302,7 +304,7 @@ class Connector:
         return found[0]
 
     def _next_endpoint(self) -> str:
-        """The hinted member or the next one, if possible one that is not being asked."""
+        """Return the hinted or the next endpoint, preferring one without a pending attempt."""
         endpoint, self._hint = self._hint, ""
         candidates = [*self._endpoints, *self._learned]
         for _ in candidates:
@@ -318,7 +320,7 @@ class Connector:
         self._asked = {}
 
     async def _ask(self, endpoint: str) -> ServerConnection | None:
-        """A connection to this member, if it leads."""
+        """Connect to a member, and return the connection if the member is the leader."""
         try:
             connection = await dial(self._seams, endpoint, self._tls)
         except (OSError, TimeoutError) as error:
@@ -345,7 +347,7 @@ class Connector:
             connection.abort()
 
     async def _wait_lost(self, connection: ServerConnection) -> bool:
-        """Whether the connection was lost or left within the time between two pings."""
+        """Wait for one ping interval, and return whether the connection was lost or abandoned."""
         timer = self._seams.clock.call_later(PING_S, connection.nudge.set)
         try:
             await connection.nudge.wait()
@@ -355,7 +357,7 @@ class Connector:
         return connection.lost.is_set()
 
     async def _leads(self, connection: ServerConnection) -> bool:
-        """Ask. A member that does not answer in time might as well be gone."""
+        """Ping a member, and return whether it leads. A late response aborts the connection."""
         timer = self._seams.clock.call_later(PING_TIMEOUT_S, connection.abort)
         try:
             members = await connection.request("ping", [])
@@ -371,7 +373,7 @@ class Connector:
 
 
 async def bounded(seams: Seams, work: Awaitable[T], deadline_s: float | None) -> T:
-    """Await with a deadline of the clock seam. Raises TimeoutError."""
+    """Await `work` with a deadline on the clock seam. Raises TimeoutError."""
     if deadline_s is None:
         return await work
     async with asyncio.timeout(None) as scope:

@@ -1,8 +1,8 @@
-"""Locks and elections over any `Store`, with the key layout of etcd's concurrency package.
+"""Locks and elections on any `Store`, with the key layout of etcd's concurrency package.
 
-A contender puts the key `name/lease` under its lease. Who created its key first holds the lock or
-leads; everybody else waits for the key created just before its own to go away, so that a release
-wakes one contender. A lease that ends gives everything up.
+A contender puts the key `name/lease` under its lease. The oldest key holds the lock or the
+leadership. Every other contender waits for the deletion of the key just before its own, so a
+release wakes only one contender. When a lease expires, its claims are released.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from raftstore.types import Compare, Delete, KeyValue, Put, Range, RangeResult, 
 
 
 class NotHeld(StoreError):
-    """The lock or the leadership was lost: its key is gone, or another's."""
+    """The lock or leadership was lost: its key was deleted or belongs to another contender."""
 
 
 class NoLeader(StoreError):
-    """Nobody has won the election."""
+    """The election has no leader."""
 
 
 class Found(NamedTuple):
-    """`kv`: the key of who leads, with what it proclaims; None: nobody."""
+    """`kv` is the leader's key with its proclaimed value, or None if there is no leader."""
 
     revision: int
     kv: KeyValue | None
 
 
 class Claim(NamedTuple):
-    """`revision` is that of the key's creation: compare it to be sure that the claim stands."""
+    """A contender's key. Compare its create `revision` to check that the claim is still valid."""
 
     key: bytes
     revision: int
@@ -43,16 +43,16 @@ class Claim(NamedTuple):
 
 
 async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> Claim:
-    """Wait until this lease's claim is the oldest. Raises LeaseNotFound, NotHeld.
+    """Wait until this lease's claim is the oldest. Raises LeaseNotFound or NotHeld.
 
-    Cancelled, it withdraws the claim.
+    Cancelling the call withdraws the claim.
     """
     claim = await _claim(store, name, lease, value)
     try:
         await _wait_until_oldest(store, name, claim)
         held = await store.txn([claim.stands], [Range(claim.key)])
         if not held.succeeded:
-            raise NotHeld("the lease ended while waiting")
+            raise NotHeld("the lease expired while waiting")
     except BaseException:
         await store.txn([claim.stands], [Delete(claim.key)])
         raise
@@ -60,7 +60,7 @@ async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> 
 
 
 async def _claim(store: Store, name: bytes, lease: int, value: bytes) -> Claim:
-    """Put the key of this lease, or find it there from before."""
+    """Create this lease's key, or return the claim that it already has."""
     key = b"%s/%x" % (name, lease)
     new = Compare(key, "create", "=", 0)
     result = await store.txn([new], [Put(key, value, lease)], [Range(key)])
@@ -107,7 +107,7 @@ async def _wait_deleted(store: Store, key: bytes, revision: int) -> None:
 
 
 async def release(store: Store, key: bytes) -> int:
-    """Give the lock up; whether it was held makes no difference. The store's revision."""
+    """Release a lock, whether or not it was held, and return the store's revision."""
     result = await store.delete(key)
     revision: int = result.revision
     return revision
@@ -123,14 +123,14 @@ async def proclaim(store: Store, claim: Claim, value: bytes) -> int:
 
 
 async def resign(store: Store, claim: Claim) -> int:
-    """End a leadership, if it still stands. The store's revision."""
+    """Give up a leadership if it is still held, and return the store's revision."""
     result = await store.txn([claim.stands], [Delete(claim.key)])
     revision: int = result.revision
     return revision
 
 
 async def leader(store: Store, name: bytes) -> Found:
-    """Who leads now."""
+    """Return the current leader of an election."""
     prefix = name + b"/"
     result = await store.execute(
         Range(
@@ -145,7 +145,7 @@ async def leader(store: Store, name: bytes) -> Found:
 
 
 async def observe(store: Store, name: bytes) -> AsyncGenerator[Found, None]:
-    """Each leader and what it proclaims, from now on."""
+    """Yield the current leader, and then every change of the leader or its value."""
     prefix = name + b"/"
     while True:
         found = await leader(store, name)
@@ -175,7 +175,7 @@ async def _until_deleted(store: Store, key: bytes, revision: int) -> AsyncGenera
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The `range_end` of all keys that begin with `prefix`."""
+    """Return the `range_end` that selects all keys with this prefix."""
     for position in reversed(range(len(prefix))):
         if prefix[position] < 0xFF:
             return prefix[:position] + bytes([prefix[position] + 1])

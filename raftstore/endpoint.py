@@ -1,4 +1,4 @@
-"""`MemberClient`: the client of one member, leader or not, for its status and its data."""
+"""A client of one specific member, leader or follower, for its status and its data."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MAX_IN_FLIGHT = 1024
 
 
 class MemberClient:
-    """Connects when first used, and again after a loss; `timeout_s` bounds every call."""
+    """Connects on first use and after a lost connection. `timeout_s` limits every call."""
 
     def __init__(
         self, seams: Seams, endpoint: str, context: ssl.SSLContext | None, timeout_s: float
@@ -40,8 +40,10 @@ class MemberClient:
             self._connection = None
 
     async def execute(self, op: Range | Txn, *, serializable: bool = True) -> Any:
-        """Read what this member holds, maybe stale; otherwise only the leader answers, and others
-        raise NotLeader."""
+        """Read from this member. A serializable read may be stale; others need the leader.
+
+        A follower raises NotLeader for a read that is not serializable.
+        """
         return wire.decode_result(op, await self.query(wire.encode_op(op), serializable))
 
     async def query(self, operation: Sequence[Any], serializable: bool = True) -> Any:
@@ -62,18 +64,18 @@ class MemberClient:
         return MemberStatus(*await self._request("status", []))
 
     async def hash_kv(self, revision: int = 0) -> HashKv:
-        """Raises Compacted, FutureRevision."""
+        """Return the hash of the member's records. Raises Compacted or FutureRevision."""
         return HashKv(*await self._request("hash_kv", [revision]))
 
     async def export(self) -> AsyncIterator[Any]:
-        """The member's state at one moment: a head and chunks (see `ReplicatedState.cut`)."""
+        """Yield a consistent snapshot of the member's state: see `ReplicatedState.cut`."""
         position = 0
         while (piece := await self._request("export", [position])) is not None:
             yield piece
             position += 1
 
     async def _request(self, method: str, arguments: Sequence[Any]) -> Any:
-        """Raises Unavailable without an answer in time, and what the member raises."""
+        """Send a request. Raises the member's error, or Unavailable at the timeout."""
         deadline_s = self._seams.clock.now() + self._timeout_s
         async with self._in_flight:
             try:
@@ -83,7 +85,7 @@ class MemberClient:
                 raise Unavailable(f"no answer from {self.endpoint}") from error
 
     async def connected(self) -> ServerConnection:
-        """Raises OSError, TimeoutError."""
+        """Return the connection, and open it if necessary. Raises OSError or TimeoutError."""
         async with self._connecting:
             if self._connection is None or self._connection.lost.is_set():
                 self._connection = await dial(self._seams, self.endpoint, self._tls)

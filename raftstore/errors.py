@@ -1,4 +1,4 @@
-"""Errors of the store. The type, never the text, says whether a write may have happened."""
+"""The store's errors. An error's type, never its text, shows whether a write may have happened."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ class StoreError(Exception):
     """Base of all errors of the store."""
 
     def arguments(self) -> list[Any]:
-        """What `decode` needs to build the same error on the other side of a link."""
+        """Return the arguments from which `decode` rebuilds this error on the other side."""
         return [str(a) for a in self.args]
 
 
 class Unavailable(StoreError):
-    """No member could take the request in time; it was surely not applied."""
+    """No member accepted the request in time, so it was certainly not applied."""
 
 
 class NoLeader(Unavailable):
@@ -23,11 +23,11 @@ class NoLeader(Unavailable):
 
 
 class UnknownOutcome(StoreError):
-    """The request was sent and its answer lost: it may or may not have been applied."""
+    """The request was sent but its response was lost, so it may or may not have been applied."""
 
 
 class Compacted(StoreError):
-    """The revision asked for is older than what the store still keeps."""
+    """The requested revision has been compacted."""
 
     def __init__(self, compact_revision: int) -> None:
         super().__init__(f"revision has been compacted; oldest kept is {compact_revision}")
@@ -38,7 +38,7 @@ class Compacted(StoreError):
 
 
 class FutureRevision(StoreError):
-    """The revision asked for does not exist yet."""
+    """The requested revision does not exist yet."""
 
     def __init__(self, revision: int) -> None:
         super().__init__(f"revision is in the future; current is {revision}")
@@ -61,15 +61,15 @@ class EmptyKey(InvalidRequest):
 
 
 class KeyNotFound(InvalidRequest):
-    """A put that keeps value or lease needs a key that exists."""
+    """A put that keeps the value or the lease requires an existing key."""
 
 
 class ValueProvided(InvalidRequest):
-    """A put that keeps the value must not give one."""
+    """A put that keeps the value must not specify a value."""
 
 
 class LeaseProvided(InvalidRequest):
-    """A put that keeps the lease must not give one."""
+    """A put that keeps the lease must not specify a lease."""
 
 
 class NegativeRevision(InvalidRequest):
@@ -77,7 +77,7 @@ class NegativeRevision(InvalidRequest):
 
 
 class InvalidSortOption(InvalidRequest):
-    """No such order or target of sorting."""
+    """The sort order or the sort target is unknown."""
 
 
 class TooManyOperations(InvalidRequest):
@@ -89,51 +89,51 @@ class DuplicateKey(InvalidRequest):
 
 
 class LeaseExists(InvalidRequest):
-    """A lease with the id asked for is there already."""
+    """A lease with the requested ID already exists."""
 
 
 class LeaseTtlTooLarge(InvalidRequest):
-    """A lease was asked for more time than any can have."""
+    """The requested TTL exceeds the maximum."""
 
 
 class RequestTooLarge(InvalidRequest):
-    """The request has more bytes than any may have."""
+    """The request exceeds the size limit."""
 
 
 class NoSpace(StoreError):
-    """The store's quota is used up: compact or delete, then clear the alarm."""
+    """The store's quota is exhausted: compact or delete, and then clear the alarm."""
 
 
 class Corrupt(StoreError):
-    """Members disagree on what the store holds; nothing is served until this is cleared."""
+    """The members' data differ. No request is served until the alarm is cleared."""
 
 
 class AuthError(StoreError):
-    """Users and roles forbid it, or the request about them cannot be carried out."""
+    """A request is not authorized, or a change of users or roles is invalid."""
 
 
 class AuthNotEnabled(AuthError):
-    """Nobody needs to authenticate here."""
+    """Authentication is not enabled."""
 
 
 class AuthFailed(AuthError):
-    """No such user, or another password."""
+    """The user does not exist or the password is wrong."""
 
 
 class InvalidAuthToken(AuthError):
-    """The token is not of this store, or too old: authenticate again."""
+    """The token is from another store or has expired: authenticate again."""
 
 
 class InvalidAuthManagement(AuthError):
-    """The root user and role cannot be taken away while authentication is required."""
+    """The root user and role cannot be removed while authentication is enabled."""
 
 
 class PermissionDenied(AuthError):
-    """The user may not do this."""
+    """The user lacks the permission for this operation."""
 
 
 class PermissionNotGranted(AuthError):
-    """The role does not have the permission that is to be revoked."""
+    """The role does not have the permission that the request revokes."""
 
 
 class RoleEmpty(AuthError):
@@ -141,7 +141,7 @@ class RoleEmpty(AuthError):
 
 
 class RoleExists(AuthError):
-    """There is a role of this name."""
+    """A role of this name already exists."""
 
 
 class RoleNotFound(AuthError):
@@ -149,23 +149,23 @@ class RoleNotFound(AuthError):
 
 
 class RoleNotGranted(AuthError):
-    """The user does not have the role that is to be revoked."""
+    """The user does not have the role that the request revokes."""
 
 
 class RootRoleMissing(AuthError):
-    """Before authentication is required, the user root must have the role root."""
+    """The user root must have the role root before authentication is enabled."""
 
 
 class RootUserMissing(AuthError):
-    """Before authentication is required, there must be a user root."""
+    """The user root must exist before authentication is enabled."""
 
 
 class UserEmpty(AuthError):
-    """Authentication is required and the request names no user, or a user gets no name."""
+    """A user name is missing, in a request that needs authentication or for a new user."""
 
 
 class UserExists(AuthError):
-    """There is a user of this name."""
+    """A user of this name already exists."""
 
 
 class UserNotFound(AuthError):
@@ -177,19 +177,19 @@ class MemberNotFound(InvalidRequest):
 
 
 class BadTransferee(InvalidRequest):
-    """Leadership cannot be handed to this member: there is no such voter."""
+    """The target of a leadership transfer is not a voting member."""
 
 
 class MemberExists(InvalidRequest):
-    """A member with this id is or was there."""
+    """A member with this ID exists or has existed."""
 
 
 class PeerAddressExists(InvalidRequest):
-    """Another member is reached at this address."""
+    """Another member already has this peer address."""
 
 
 class BadPeerAddress(InvalidRequest):
-    """A member needs addresses of the form host:port, each once."""
+    """A member's peer addresses must be distinct and of the form host:port."""
 
 
 class MemberNotLearner(InvalidRequest):
@@ -201,23 +201,23 @@ class LearnerNotReady(InvalidRequest):
 
 
 class TooManyLearners(InvalidRequest):
-    """There is a learner already."""
+    """The store already has a learner."""
 
 
 class UnhealthyCluster(StoreError):
-    """The change would leave the store without a majority, or another one is under way."""
+    """The change would break the quorum, or another membership change is in progress."""
 
 
 class NotEnoughStarted(StoreError):
-    """Too few of the members that would vote have ever started."""
+    """Too few of the resulting voters have ever started."""
 
 
 class SessionExpired(StoreError):
-    """The client's session was evicted: whether a retried write happened is not known any more."""
+    """The client's session was evicted, so the outcome of a retried write is unknown."""
 
 
 class NotLeader(StoreError):
-    """Only the leader may answer this; `address` is where it was last seen, or empty."""
+    """Only the leader can serve this request. `address` is the last known leader's, or empty."""
 
     def __init__(self, address: str = "") -> None:
         super().__init__(f"not the leader; it may be at {address or 'an unknown address'}")
@@ -237,11 +237,11 @@ _TYPES = {kind.__name__: kind for kind in _with_subclasses(StoreError)}
 
 
 def encode(error: StoreError) -> list[Any]:
-    """An error as `[name, arguments]`, for the wire and for snapshots."""
+    """Encode an error as `[name, arguments]`, for the wire and for snapshots."""
     return [type(error).__name__, error.arguments()]
 
 
 def decode(wire: list[Any]) -> StoreError:
-    """The inverse of `encode`; a name from a newer version becomes a plain StoreError."""
+    """Invert `encode`. An error name from a newer release becomes a plain StoreError."""
     name, arguments = wire
     return _TYPES.get(name, StoreError)(*arguments)

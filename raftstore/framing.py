@@ -1,4 +1,4 @@
-"""Length-prefixed msgpack frames on a byte stream: the form of every link of the store."""
+"""Length-prefixed msgpack frames on a byte stream, which all of the store's connections use."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _LENGTH = struct.Struct(">I")
 
 
 class FrameProtocol(TurnProtocol):
-    """Splits a stream into messages. What breaks the rules loses its connection."""
+    """Splits a stream into messages, and closes the connection on a protocol violation."""
 
     max_frame_bytes = MAX_FRAME_BYTES
 
@@ -27,11 +27,11 @@ class FrameProtocol(TurnProtocol):
     # ---- for subclasses
 
     def received(self, message: Any) -> None:
-        """A whole message came. May raise InvalidRequest to end the connection."""
+        """Handle a complete message. Raising InvalidRequest closes the connection."""
         raise NotImplementedError
 
     def flushed(self) -> None:
-        """All messages of one read were passed to `received`."""
+        """Called after all messages of one read were passed to `received`."""
 
     # ---- sending
 
@@ -55,7 +55,7 @@ class FrameProtocol(TurnProtocol):
             self.abort()
 
     def _split(self, buffer: bytes | bytearray) -> int:
-        """Pass on the whole messages at the start of `buffer`; how many bytes those were."""
+        """Dispatch the complete messages at the start of `buffer`, and return their total size."""
         offset, end = 0, len(buffer)
         with memoryview(buffer) as view:
             while end - offset >= _LENGTH.size:

@@ -1,10 +1,11 @@
-"""Ids of stores and members, and which certificates may connect to a member.
+"""The IDs of stores and members, and the check of which certificates may connect to a member.
 
-Ids are hashes, as in etcd: a store's of its founders and a token, a founder's of its address and
-the token, a later member's of its addresses, the store and a number that whoever adds it draws.
+As in etcd, IDs are hashes. A store's ID covers its founding members and a token, and a founder's ID
+covers its address and that token. A later member's ID covers its addresses, the store's ID and a
+random number from the client that adds it.
 
-With TLS, those may speak to a member whose certificate names one of its organizations: a
-cluster's CA also signs kubelets and users; being signed by it is not enough to reach the store.
+With TLS, a peer's certificate must name one of the member's organizations. The cluster's CA also
+signs kubelets and users, so its signature alone must not give access to the store.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ Organizations = frozenset[str]
 
 
 def format_id(number: int) -> str:
-    """The form of an id in configurations and logs: 16 hexadecimal digits."""
+    """Format an ID for configurations and logs, as 16 hexadecimal digits."""
     return f"{number:016x}"
 
 
@@ -38,32 +39,34 @@ def joiner_id(peer_addresses: Sequence[str], cluster: int, nonce: int) -> int:
 
 
 def _hash(*parts: str) -> int:
-    """63 bits, never 0: 0 stands for no member in etcd's protocol."""
+    """Return a 63-bit hash that is never 0, which means "no member" in etcd's protocol."""
     digest = hashlib.sha256("\0".join(parts).encode()).digest()
     return int.from_bytes(digest[:8]) >> 1 or 1
 
 
 def own_organizations(files: Mapping[str, str] | None) -> Organizations:
-    """Organizations (O) in a member's own certificate; empty without TLS, or if it names none."""
+    """Return the organizations (O) in a member's own certificate; none without TLS."""
     if not files:
         return frozenset()
     return organizations(pathlib.Path(files["cert"]).read_bytes())
 
 
 def organizations(pem: bytes) -> Organizations:
-    """Those that a certificate names."""
+    """Return the organizations (O) in a certificate's subject."""
     certificate = x509.load_pem_x509_certificate(pem)
     names = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     return frozenset(str(name.value) for name in names)
 
 
 def is_allowed(transport: asyncio.BaseTransport, allowed: Organizations) -> bool:
-    """Whether the peer shares an organization; always, if none is demanded."""
+    """Return whether the peer has an allowed organization. An empty set allows every peer."""
     return not allowed or not allowed.isdisjoint(_subject(transport, "organizationName"))
 
 
 def common_name(transport: asyncio.BaseTransport) -> str | None:
-    """The first in the peer's certificate, "" if that names none; None without a certificate."""
+    """Return the first CN of the peer's certificate: "" if it has none, None without a
+    certificate.
+    """
     if not transport.get_extra_info("peercert"):
         return None
     return next(_subject(transport, "commonName"), "")

@@ -1,8 +1,8 @@
 """Expires leases by the leader's monotonic clock, never early.
 
-A new leader cannot know when keep-alives last came, so it starts every lease afresh. A keep-alive
-counts only once leadership is confirmed (the caller sees to that), so one that a deposed leader
-accepted is always older than the new leader's fresh start.
+A new leader does not know when the last keep-alives arrived, so it restarts the TTL of every lease.
+The caller accepts a keep-alive only after it has confirmed its leadership. A keep-alive that a
+deposed leader accepted is therefore always older than the new leader's restart.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from raftstore.mvcc.leases import LeaseTable
 from raftstore.types import Lease
 
 RETRY_S = 1.0
-"""A revocation that did not go through is proposed again after this long."""
+"""A revocation that was not committed is proposed again after this time."""
 
 
 class Lessor:
-    """Deadlines of the leases in a table, while this member leads."""
+    """Tracks the deadlines of all leases while this member is the leader."""
 
     def __init__(
         self, clock: Clock, table: Callable[[], LeaseTable], revoke: Callable[[int], None]
@@ -34,7 +34,7 @@ class Lessor:
         self._leading = False
 
     def lead(self) -> None:
-        """Start all leases afresh."""
+        """Take over as the leader, and restart the TTL of every lease."""
         self._leading = True
         self._deadlines_s, self._queue, self._expired = {}, [], set()
         for lease_id in self._table():
@@ -42,14 +42,14 @@ class Lessor:
         self._arm()
 
     def stop(self) -> None:
-        """Another member leads, or none."""
+        """Stop expiring leases, because this member is no longer the leader."""
         self._leading = False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
 
     def changed(self, lease_id: int, exists: bool) -> None:
-        """A lease was granted or revoked."""
+        """Record that a lease was granted or revoked."""
         if not self._leading:
             return
         if exists:
@@ -60,7 +60,7 @@ class Lessor:
             self._expired.discard(lease_id)
 
     def keep_alive(self, lease_id: int) -> Lease:
-        """Start it afresh. Raises LeaseNotFound, also while its revocation is under way."""
+        """Restart a lease's TTL. Raises LeaseNotFound, also while the lease is being revoked."""
         ttl_s = self._table().ttl_s(lease_id)
         if lease_id in self._expired:
             raise LeaseNotFound(f"lease {lease_id} has expired")
@@ -76,7 +76,7 @@ class Lessor:
         return Lease(lease_id, max(0, int(left_s)), table.ttl_s(lease_id), keys)
 
     def _extend(self, lease_id: int) -> None:
-        """The queue keeps older deadlines too; they are recognised when their time comes."""
+        """Move a lease's deadline. Its outdated queue entry is detected when it becomes due."""
         deadline_s = self._clock.now() + self._table().ttl_s(lease_id)
         queued = lease_id in self._deadlines_s
         self._deadlines_s[lease_id] = deadline_s

@@ -1,4 +1,4 @@
-"""`Member`: one member of the store as a component."""
+"""The component that runs one member of the store."""
 
 from __future__ import annotations
 
@@ -42,15 +42,16 @@ from raftstore.wire import Kind
 _logger = logging.getLogger(__name__)
 
 UNDER_WAY = 100
-"""A follower that has caught up stays ready while it lags by so many entries: with every write it
-hears of a commit before it applies it."""
+"""A follower that has caught up stays ready while it lags by at most this many entries. Some lag is
+normal, because it learns of each commit before it applies the entry.
+"""
 
 
 class Member:
-    """Replicates, serves clients, expires leases."""
+    """Replicates the log, serves clients and expires leases."""
 
     def __init__(self) -> None:
-        self._connections: dict[Connection, None] = {}  # in order: turns are repeatable
+        self._connections: dict[Connection, None] = {}  # Ordered, so that simulations replay.
         self._state = ReplicatedState()
         self._node: RaftNode | None = None
         self._listener: Listener | None = None
@@ -68,12 +69,12 @@ class Member:
 
     @property
     def failure(self) -> BaseException | None:
-        """Why it failed."""
+        """Return the error that stopped this member, if any."""
         return self._failure
 
     @property
     def failed(self) -> bool:
-        """Disk or consensus failed for good: only a restart may help."""
+        """Return whether the disk or the consensus has failed, so that the member must restart."""
         return self._failure is not None
 
     @property
@@ -81,9 +82,9 @@ class Member:
         return self._state.hub
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Recover, join the others, serve.
+        """Recover from the disk, connect to the other members, and start serving.
 
-        Raises CorruptLog, CorruptSnapshot, MemberRemoved, OSError.
+        Raises CorruptLog, CorruptSnapshot, MemberRemoved or OSError.
         """
         settings = read(MemberSettings, config)
         self._seams, self._name = seams, settings.name
@@ -153,7 +154,7 @@ class Member:
             connection.abort()
 
     async def health(self) -> Health:
-        """Ready: a leader is known and all that it has committed, as far as heard, is applied."""
+        """Report ready if a leader is known and the known committed entries are applied."""
         if self._failure is not None:
             return Health(False, f"stopped: {self._failure}", failed=True)
         if self._node is None or self._address is None:
@@ -176,7 +177,9 @@ class Member:
     # ---- requests of clients
 
     def write(self, request: Request, answer: Answer) -> None:
-        """Check, then replicate. Raises StoreError for what need not be replicated."""
+        """Validate and replicate a write. Raises StoreError if it is rejected before
+        replication.
+        """
         raft = self._raft()
         if not raft.is_leader:
             raise NotLeader(self._leader_address())
@@ -223,12 +226,14 @@ class Member:
             answer(wire.success(self._members.list()))
 
     def change_members(self, action: str, arguments: Sequence[Any], answer: Answer) -> None:
-        """See `MemberAdmin`. Raises NotLeader, InvalidRequest, Unavailable."""
+        """Change the membership: see `MemberAdmin`. Raises NotLeader, InvalidRequest,
+        Unavailable.
+        """
         self.ping()
         self._members.change(action, arguments, answer)
 
     def move_leader(self, target_id: int, answer: Answer) -> None:
-        """Raises NotLeader, MemberNotFound."""
+        """Transfer the leadership. Raises NotLeader or MemberNotFound."""
         self.ping()
         self._members.move_leader(target_id, answer)
 
@@ -237,7 +242,7 @@ class Member:
         return self._status()
 
     def hash_kv(self, revision: int, answer: Answer) -> None:
-        """The hash of this member's own state, computed in slices beside other work."""
+        """Hash this member's state in slices, so that other work can run in between."""
         steps = hashing(self._state.machine.store, revision)
 
         def step() -> None:
@@ -266,7 +271,7 @@ class Member:
             raise InvalidRequest(f"malformed question: {error}") from error
 
     def _when_confirmed(self, work: Any, answer: Answer) -> None:
-        """Answer with `work()` once this member is known to lead and to be up to date."""
+        """Respond with `work()` once this member is confirmed as the up-to-date leader."""
 
         def done(leads: bool) -> None:
             try:
@@ -302,7 +307,7 @@ class Member:
             self._lessor.stop()
 
     def _established(self, leads: bool) -> None:
-        """All earlier entries are applied: start counting leases."""
+        """Start the lease timers once a new leader has applied all earlier entries."""
         if leads:
             self._lessor.lead()
 
@@ -310,15 +315,19 @@ class Member:
         try:
             self._propose([Kind.LEASE_REVOKE, lease_id])
         except Unavailable:
-            _logger.warning("revocation of lease %d has to wait: too many writes", lease_id)
+            _logger.warning(
+                "postponing the revocation of lease %d: too many writes are queued", lease_id
+            )
 
     def _propose(self, operation: Any) -> None:
-        """A change of this member's own. Raises Unavailable."""
+        """Propose a write of the member itself. Raises Unavailable."""
         request = Request(NO_CLIENT, 0, 0, wire.pack(operation))
         self._batcher.add(request, lambda answer: None)
 
     def _compact(self) -> None:
-        """Every member keeps count of revisions, so that a new leader knows their age."""
+        """Compact if it is due. Followers also sample revisions, so a new leader knows their
+        age.
+        """
         store = self._state.machine.store
         now_s = self._seams.clock.now()
         revision = self._compactions.due(now_s, store.revision, store.compacted_revision)
@@ -376,7 +385,7 @@ def _peer_address(settings: MemberSettings) -> str:
 
 
 def _peer(settings: MemberSettings) -> Peer:
-    """This member, as the others see it."""
+    """Describe this member for the other members."""
     clients, urls = (settings.client_address,), tuple(settings.client_urls)
     return Peer((_peer_address(settings),), settings.name, clients, urls)
 

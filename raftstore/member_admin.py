@@ -1,7 +1,7 @@
-"""Lists, adds, removes, promotes and moves members, and hands leadership over, for clients.
+"""Serves clients' requests to list and change members and to transfer the leadership.
 
-A client may repeat a change. An added member's id is derived from a number that the client drew, so
-adding it twice gives one member. For removals and promotions see `StoreClient`.
+A client may repeat a change. An added member's ID derives from the client's random number, so
+adding it twice creates one member. For repeated removals and promotions, see `StoreClient`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ MAX_ADDRESSES = 8
 
 
 class MemberAdmin:
-    """Of one member's node."""
+    """The membership operations of one member's Raft node."""
 
     def __init__(self, node: RaftNode) -> None:
         self._node = node
@@ -51,7 +51,7 @@ class MemberAdmin:
 
     @property
     def leader_id(self) -> int:
-        """0: none is known."""
+        """Return the leader's ID, or 0 if no leader is known."""
         return int(self._node.raft.leader or "0", 16)
 
     @property
@@ -60,11 +60,11 @@ class MemberAdmin:
 
     @property
     def leader_address(self) -> str:
-        """Where clients reach it; empty if that is not known."""
+        """Return the leader's client address, or "" if it is not known."""
         return next(iter(self._known(self._node.raft.leader).client_addresses), "")
 
     def _known(self, key: str | None) -> Peer:
-        """What the member tells itself, else what the configuration says."""
+        """Describe a member by its own announcement, or else by the configuration."""
         transport = self._node.transport
         if key is None:
             return Peer(())
@@ -100,7 +100,10 @@ class MemberAdmin:
     # ---- changes
 
     def change(self, action: str, arguments: Sequence[Any], answer: Answer) -> None:
-        """Answers all members once it is committed. Raises InvalidRequest, Unavailable."""
+        """Change the membership, and respond with the members once that is committed.
+
+        Raises InvalidRequest or Unavailable.
+        """
         if action not in self._changes:
             raise InvalidRequest(f"members cannot be changed by {action!r}")
         change = self._changes[action](*arguments)
@@ -122,14 +125,14 @@ class MemberAdmin:
         key = format_id(identity.joiner_id(addresses, self._cluster_id, nonce))
 
         def change(configuration: Configuration) -> Configuration:
-            if key in configuration.members:  # asked for again: the first answer was lost
+            if key in configuration.members:  # This is a retry after a lost response.
                 return configuration
             return configuration.adding(key, peer, learner=learner)
 
         return change
 
     def move_leader(self, target_id: int, answer: Answer) -> None:
-        """Hand leadership to another member. Raises MemberNotFound."""
+        """Transfer the leadership to another member. Raises MemberNotFound."""
         raft, key = self._node.raft, format_id(target_id)
         if key not in raft.voters:
             raise MemberNotFound(f"no member that votes has the id {target_id:x}")
@@ -158,7 +161,7 @@ def _updating(member_id: int, addresses: Sequence[str]) -> Change:
 
 
 def _checked(addresses: Sequence[str]) -> tuple[str, ...]:
-    """Raises BadPeerAddress."""
+    """Validate a member's peer addresses. Raises BadPeerAddress."""
     if not 0 < len(addresses) <= MAX_ADDRESSES or len(set(addresses)) < len(addresses):
         raise BadPeerAddress(f"a member has 1 to {MAX_ADDRESSES} addresses, each once")
     for address in addresses:

@@ -1,4 +1,4 @@
-"""Writing to a connection once a turn of the loop."""
+"""Batches a connection's writes per event loop iteration."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import cast
 
 
 class TurnProtocol(asyncio.Protocol):
-    """What is sent in one turn of the loop is written at its end, at once.
+    """Collects the output of one event loop iteration, and writes it in one call.
 
-    A system call for each of a thousand small answers would cost more than the answers.
+    One system call for each of a thousand small responses would cost more than producing them.
     """
 
     def __init__(self) -> None:
@@ -20,10 +20,10 @@ class TurnProtocol(asyncio.Protocol):
     # ---- for subclasses
 
     def opened(self) -> None:
-        """The connection stands."""
+        """Called when the connection is established."""
 
     def closed(self, error: Exception | None) -> None:
-        """The connection is gone."""
+        """Called when the connection is closed."""
 
     # ---- sending
 
@@ -33,13 +33,13 @@ class TurnProtocol(asyncio.Protocol):
         self._unwritten += parts
 
     def flush(self) -> None:
-        """Write what was sent in this turn now."""
+        """Write the collected output now."""
         unwritten, self._unwritten = self._unwritten, []
         if unwritten and self.transport is not None and not self.transport.is_closing():
             self.transport.write(b"".join(unwritten))
 
     def close(self) -> None:
-        """End the connection once what was sent is written."""
+        """Write the collected output, and close the connection."""
         self.flush()
         if self.transport is not None:
             self.transport.close()

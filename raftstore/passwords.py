@@ -1,6 +1,6 @@
 """Hashes passwords before they are replicated, since the salt is random.
 
-bcrypt, and of the form that etcd keeps, so that users survive the way from one to the other.
+The hashes are bcrypt in etcd's format, so users survive a migration in either direction.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 import bcrypt
 
 COST = 10
-"""2 to the 10th rounds, some 50 ms: etcd's `--bcrypt-cost`."""
+"""2^10 rounds, about 50 ms: the default of etcd's `--bcrypt-cost`."""
 _MAX_BYTES = 72
-"""bcrypt looks at no more of a password."""
+"""bcrypt ignores the rest of a longer password."""
 
 
 def hash_password(password: str) -> bytes:
@@ -18,10 +18,10 @@ def hash_password(password: str) -> bytes:
 
 
 def matches(password: str, hashed: bytes) -> bool:
-    """Whether `password` was hashed to this; a user without password never matches."""
+    """Return whether `password` has this hash. An empty hash never matches."""
     try:
         return bool(hashed) and bcrypt.checkpw(_cut(password), hashed)
-    except ValueError:  # no hash: from a damaged backup
+    except ValueError:  # A damaged backup can contain an invalid hash.
         return False
 
 

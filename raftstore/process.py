@@ -1,8 +1,8 @@
 """Runs one member as a plain process: `python -m raftstore.process CONFIG.json`.
 
-For tests and debugging; in a cluster a host of `actors` runs `Member`. With a key `gateway` in its
-config (see `gateway.server`) it serves etcd's protocol too. Prints "serving ADDRESS" once it
-serves. Ends on SIGTERM or SIGINT, with status 1 if the member failed.
+This is for tests and debugging; a cluster runs `Member` in an actor. If the config has the key
+`gateway` (see `gateway.server`), the process also serves etcd's protocol. It prints "serving
+ADDRESS" once it serves, and exits on SIGTERM or SIGINT. The exit status is 1 if the member failed.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CHECK_S = 0.5
 
 
 async def run(config_path: str, seams: Seams | None = None) -> int:
-    """`seams`: other ones than this machine's, to inject faults."""
+    """Run the member until it is stopped. Pass other `seams` to inject faults."""
     collector.calm()
     seams = seams or system_seams()
     config = json.loads(pathlib.Path(config_path).read_text(encoding="utf-8"))

@@ -1,7 +1,7 @@
-"""Serves a member's clients: msgpack frames, pipelined, many watches per connection.
+"""Serves a member's clients with pipelined msgpack frames and many watches per connection.
 
-A request is `[id, method, arguments...]`; its answer `[id, true, value]` or `[id, false, error]`.
-A watch is answered by batches under its id until it is cancelled or ends with an error.
+A request is `[id, method, arguments...]`, and its response is `[id, true, value]` or `[id, false,
+error]`. A watch gets batches under its ID until it is cancelled or fails.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Query = Callable[[], Any]
 
 
 class Backend(Protocol):
-    """What the service needs from its member. Answers are packed (see `wire.answer`)."""
+    """The member's side of the service. Responses are packed: see `wire.answer`."""
 
     @property
     def hub(self) -> WatchHub: ...
@@ -49,7 +49,7 @@ class Backend(Protocol):
     def time_to_live(self, lease_id: int, answer: Answer) -> None: ...
 
     def ping(self) -> Sequence[str]:
-        """Client addresses of the members. Raises NotLeader unless this member leads."""
+        """Return the members' client addresses. Raises NotLeader unless this member leads."""
         ...
 
     def move_leader(self, target_id: int, answer: Answer) -> None: ...
@@ -63,12 +63,12 @@ class Backend(Protocol):
     def hash_kv(self, revision: int, answer: Answer) -> None: ...
 
     def export(self) -> Iterator[Any]:
-        """The state as of now, in pieces."""
+        """Return the current state in chunks."""
         ...
 
 
 class Connection(FrameProtocol):
-    """One client."""
+    """The connection of one client."""
 
     max_frame_bytes = MAX_REQUEST_BYTES
 
@@ -106,7 +106,7 @@ class Connection(FrameProtocol):
     def opened(self) -> None:
         self._connections[self] = None
         if self.transport is not None and not is_allowed(self.transport, self._allowed):
-            _logger.warning("refused a client: its certificate is not of the store's users")
+            _logger.warning("refused a client: its certificate does not allow access to the store")
             self.abort()
 
     def closed(self, error: Exception | None) -> None:
@@ -187,9 +187,9 @@ class Connection(FrameProtocol):
         self._backend.hash_kv(revision, self._answering(request_id))
 
     def _export(self, request_id: int, position: int) -> None:
-        """Piece after piece of one export, as the client asks for them; None is the end.
+        """Send the next chunk of an export, or None after the last chunk.
 
-        Position 0 starts over, any other must be that of the next piece.
+        Position 0 starts a new export. Any other position must be that of the next chunk.
         """
         self._backpressure.run(lambda: self._answer(request_id, self._piece(position)))
 
@@ -242,14 +242,14 @@ class Connection(FrameProtocol):
     # ---- watches
 
     def report_progress(self) -> None:
-        """Tell every idle watch how far it is."""
+        """Send the current revision to every idle watch."""
         for watch_id, watcher in self._watchers.items():
             batch = watcher.progress() if self.writable else None
             if batch is not None:
                 self._send_answer(watch_id, wire.success(batch))
 
     def end_watches(self, error: StoreError) -> None:
-        """End all watches, so that their clients go where they are served better."""
+        """Fail all watches, so that their clients reconnect to another member."""
         for watch_id in list(self._watchers):
             self._end(watch_id, error)
 
@@ -320,7 +320,7 @@ class Connection(FrameProtocol):
             self._throttle()
 
     def _send_answer(self, request_id: int, packed: bytes) -> None:
-        """Put the id in front of an answer, which is packed already: a pair becomes a triple."""
+        """Prepend the ID to a packed response, turning the msgpack pair into a triple."""
         self._backpressure.made(len(packed))
         self.send_packed(b"\x93" + wire.pack(request_id) + packed[1:])
 
@@ -329,7 +329,7 @@ class Connection(FrameProtocol):
         self._throttle()
 
     def _throttle(self) -> None:
-        """Read no more requests from a client that has too many open or does not take answers."""
+        """Pause reading while the client has too many pending requests or reads too slowly."""
         pause = self._pending > MAX_PENDING or not self.writable
         if self.transport is None or pause == self._paused or self.transport.is_closing():
             return
@@ -338,6 +338,6 @@ class Connection(FrameProtocol):
 
 
 def _check_numbers(*values: Any) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest unless all values are integers."""
     if not all(isinstance(value, int) for value in values):
         raise InvalidRequest("malformed request: a number is expected")

@@ -1,4 +1,4 @@
-"""Settings of a member of the store, and of its gateway."""
+"""The settings of a store member and of its gateway."""
 
 from __future__ import annotations
 
@@ -15,56 +15,58 @@ Files = Mapping[str, str]
 @dataclass(frozen=True, kw_only=True)
 class MemberSettings:
     name: str
-    """Of this member."""
+    """The member's name."""
     data_dir: str
-    """Log and snapshots."""
+    """The directory for the log and the snapshots."""
     client_address: str
-    """`host:port` for clients."""
+    """The `host:port` for clients."""
     peer_address: str = ""
-    """`host:port` for other members; by default the one in `peers`."""
+    """The `host:port` for other members. Defaults to this member's address in `peers`."""
     peers: Mapping[str, str] | None = None
-    """The founders' addresses by name. Counts while `data_dir` is empty; later the log says who."""
+    """The founding members' addresses by name. Used only while `data_dir` is empty."""
     state: str = "new"
-    """`existing` for a member that was added to a store that runs."""
+    """`existing` for a member that was added to a running store."""
     identity: Mapping[str, str] | None = None
-    """`cluster`, `member` (hex): be this member, and set the folder of another one aside."""
+    """`cluster` and `member` IDs (hex) to assume. Another member's directory is set aside."""
     cluster_token: str = ""
-    """A part of the ids that founders choose."""
+    """An input of the IDs that the founding members derive."""
     client_urls: Sequence[str] = ()
-    """Of its gateway, for etcd's clients."""
+    """The URLs of the member's gateway, for etcd's clients."""
     tls: Files | None = None
-    """Files `ca`, `cert`, `key`. Who connects must share an organization with the certificate."""
+    """The files `ca`, `cert` and `key`. A peer's certificate must share an organization."""
     heartbeat_s: float = 0.1
-    """How often a leader says that it is there."""
+    """The interval between a leader's heartbeats."""
     election_timeout_s: Sequence[float] = (0.8, 1.6)
-    """After how long without one there is an election: shortest and longest."""
+    """The shortest and the longest time without a heartbeat before an election starts."""
     snapshot_entries: int = SnapshotPolicy.entries
-    """A snapshot every so many entries, once the log outweighs half of the last one."""
+    """The minimum number of entries between snapshots. They must also exceed half the last one's
+    size.
+    """
     keep_entries: int = SnapshotPolicy.keep_entries
-    """Entries that stay in the log, for followers that lag a little."""
+    """The entries that stay in the log after a snapshot, for followers that lag slightly."""
     segment_bytes: int = SnapshotPolicy.segment_bytes
-    """Of one file of the log."""
+    """The size of one log file."""
     chunk_bytes: int = SnapshotPolicy.chunk_bytes
-    """Of a snapshot in one message to a follower."""
+    """The size of a snapshot chunk in one message to a follower."""
     quota_bytes: Annotated[int, POSITIVE] = 2 << 30
-    """Size of the data at which writes are refused."""
+    """The data size at which writes are rejected."""
     watch_progress_s: float = 5.0
-    """How often watchers learn the revision though nothing has changed."""
+    """The interval of progress notifications to idle watches."""
     compaction: Mapping[str, Any] | None = None
-    """`mode` (`periodic`, `revision`, `off`), `retention`: as etcd's flags."""
+    """`mode` (`periodic`, `revision` or `off`) and `retention`, as in etcd's flags."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class GatewaySettings:
     address: str
-    """`host:port` to listen at."""
+    """The `host:port` to listen on."""
     endpoints: Sequence[str]
-    """Client addresses of all members."""
+    """The client addresses of all members."""
     member: str
-    """That of the member that this gateway stands for."""
+    """The client address of the member that this gateway represents."""
     tls: Files | None = None
-    """Files `ca`, `cert`, `key`. Who connects must share an organization with the certificate."""
+    """The files `ca`, `cert` and `key`. A client's certificate must share an organization."""
     store_tls: Files | None = None
-    """Files of the links to the members."""
+    """The TLS files for the connections to the members."""
     scratch_folder: str = ""
-    """Where backups are made before they are sent; the system's temporary folder if unset."""
+    """The directory in which backups are staged. Defaults to the system's temporary directory."""

@@ -15,7 +15,7 @@ CHUNK_BYTES = 256 << 10
 
 
 class ReplicatedState:
-    """The state machine with the watches that follow it."""
+    """The state machine and its watches."""
 
     def __init__(self) -> None:
         self.hub = WatchHub(lambda: self.machine.store)
@@ -34,7 +34,7 @@ class ReplicatedState:
 
 
 def chunks(cut: Iterator[Records]) -> Iterator[list[Records]]:
-    """Records of whole revisions, some hundred kilobytes at a time."""
+    """Group the records of whole revisions into chunks of a few hundred kilobytes."""
     for first in cut:
         chunk, size_bytes = [first], sum(map(record_size_bytes, first))
         for records in islice(cut, 10_000):

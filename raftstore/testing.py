@@ -1,7 +1,7 @@
-"""`MemoryStore`: the whole `Store` interface in this process, without Raft, disk or network.
+"""An implementation of the `Store` interface in this process, without Raft, disk or network.
 
-For tests of what stands on the store. Revisions, transactions, watches and errors are those of
-the real one, for they are the same code; but leases never expire.
+It is for tests of the store's users. Revisions, transactions, watches and errors use the real
+store's code, but leases never expire.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from raftstore.watch import WatchHub
 
 
 class MemoryStore(StoreCalls):
-    """A store that answers at once. Needs no start; `start` and `stop` are there to match."""
+    """A store that responds immediately. `start` and `stop` exist only to match `StoreClient`."""
 
     def __init__(self) -> None:
         self._machine = Machine(lambda revision, events: self._hub.publish(revision, events))

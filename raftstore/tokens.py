@@ -1,7 +1,8 @@
-"""Tokens of authenticated users: signed, so that every member can verify them alone.
+"""The tokens of authenticated users. They are signed, so every member can verify them locally.
 
-A token names the user, the auth revision it was given at and when it ends. The key is part of the
-replicated auth state, so tokens outlive a leader and end when authentication is disabled.
+A token contains the user, the auth revision at which it was issued, and its expiry time. The key is
+part of the replicated auth state, so tokens survive a leader change, and become invalid when
+authentication is disabled.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _SIGNATURE_BYTES = 32
 
 
 class Token(NamedTuple):
-    """`expires_s`: seconds of the wall clock."""
+    """The content of a token. `expires_s` is a Unix time."""
 
     user: str
     revision: int
@@ -35,7 +36,7 @@ def sign(token: Token, secret: bytes) -> str:
 
 
 def verify(text: str, secret: bytes, now_s: float) -> Token:
-    """Raises InvalidAuthToken for any but a token of ours whose time is not up."""
+    """Decode a token. Raises InvalidAuthToken if it is forged or has expired."""
     try:
         signed = base64.urlsafe_b64decode(text)
     except (binascii.Error, ValueError):

@@ -1,4 +1,4 @@
-"""Requests and results of the store. Tuples: cheap to make, immutable, sent as they are."""
+"""The store's requests and results, as tuples: cheap to create, immutable, and sent unchanged."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ AlarmKind = Literal["nospace", "corrupt"]
 PermissionKind = Literal["read", "write", "readwrite"]
 
 ALL_FROM = b"\0"
-"""As a `range_end`: every key from `key` on."""
+"""As a `range_end`, this selects every key from `key` on."""
 
 
 class KeyValue(NamedTuple):
@@ -29,11 +29,11 @@ class KeyValue(NamedTuple):
 
 
 class Compare(NamedTuple):
-    """`target` of `key` `op` `value`. A missing key has version, create, mod and lease 0.
+    """Compares the `target` of `key` with `value`. A missing key has version and revisions 0.
 
-    Comparing the value of a missing key is false, whatever the operator (as in etcd). With a
-    `range_end` it must hold for every key of the range that exists; an empty range is compared
-    like a missing key.
+    As in etcd, comparing the value of a missing key is false for every operator. With a
+    `range_end`, the comparison must hold for every existing key of the range. An empty range is
+    compared like a missing key, whose lease is 0 too.
     """
 
     key: bytes
@@ -44,10 +44,11 @@ class Compare(NamedTuple):
 
 
 class Range(NamedTuple):
-    """Keys in `[key, range_end)`; only `key` if `range_end` is empty. 0 = latest, no limit.
+    """Reads the keys in `[key, range_end)`, or only `key` if `range_end` is empty.
 
-    The bounds on revisions choose among the keys found, sorting comes next, the limit last. The
-    result's `count` is that of the whole range, whatever is chosen (as in etcd).
+    Revision 0 means the latest, and limit 0 means no limit. The revision bounds filter the keys,
+    which are then sorted and finally limited. As in etcd, the result's `count` is that of the whole
+    range.
     """
 
     key: bytes
@@ -65,7 +66,7 @@ class Range(NamedTuple):
 
 
 class Put(NamedTuple):
-    """`ignore_value`, `ignore_lease`: keep what the key, which must exist, has already."""
+    """Writes a key. `ignore_value` and `ignore_lease` keep those parts of an existing key."""
 
     key: bytes
     value: bytes
@@ -82,7 +83,7 @@ class Delete(NamedTuple):
 
 
 class Txn(NamedTuple):
-    """If every compare holds, `success` is executed, else `failure`; all in one revision."""
+    """Executes `success` if every comparison holds, and `failure` otherwise, in one revision."""
 
     compare: Sequence[Compare]
     success: Sequence[Op]
@@ -93,7 +94,7 @@ Op = Range | Put | Delete | Txn
 
 
 class RangeResult(NamedTuple):
-    """`revision`: the store's when it was read. `count`: all keys in range, whatever the limit."""
+    """`revision` is the store's at the time of the read. `count` ignores the limit."""
 
     revision: int
     kvs: Sequence[KeyValue]
@@ -113,7 +114,7 @@ class DeleteResult(NamedTuple):
 
 
 class TxnResult(NamedTuple):
-    """`responses`: one result per operation of the branch that was taken, in order."""
+    """`responses` has one result for each operation of the executed branch, in order."""
 
     revision: int
     succeeded: bool
@@ -124,7 +125,7 @@ Result = RangeResult | PutResult | DeleteResult | TxnResult
 
 
 class Event(NamedTuple):
-    """`kv` of a deletion has only its key and the revision of the deletion."""
+    """A change of one key. For a deletion, `kv` has only the key and the deletion's revision."""
 
     type: EventType
     kv: KeyValue
@@ -132,14 +133,14 @@ class Event(NamedTuple):
 
 
 class WatchBatch(NamedTuple):
-    """All events of whole revisions up to `revision`; without events a progress notification."""
+    """The events of whole revisions up to `revision`. An empty batch is a progress notification."""
 
     revision: int
     events: Sequence[Event]
 
 
 class Lease(NamedTuple):
-    """`ttl_s`: seconds left (-1: no such lease any more); `granted_s`: seconds asked for."""
+    """`ttl_s` is the remaining time, or -1 for an expired lease. `granted_s` is the initial TTL."""
 
     id: int
     ttl_s: int
@@ -148,7 +149,7 @@ class Lease(NamedTuple):
 
 
 class MemberStatus(NamedTuple):
-    """One member's view. Indexes are of the Raft log, `db_size_bytes` is approximate."""
+    """One member's status. The indexes refer to the Raft log, and the size is approximate."""
 
     name: str
     address: str
@@ -161,11 +162,11 @@ class MemberStatus(NamedTuple):
     healthy: bool
     member_id: int = 0
     leader_id: int = 0
-    """0: none is known."""
+    """0 if no leader is known."""
 
 
 class Member(NamedTuple):
-    """One member as the others know it; without a name it has never started."""
+    """A member as the other members know it. One without a name has never started."""
 
     id: int
     name: str
@@ -173,7 +174,7 @@ class Member(NamedTuple):
     client_addresses: Sequence[str]
     learner: bool
     client_urls: Sequence[str] = ()
-    """Where it serves etcd's protocol, if it does."""
+    """The URLs at which the member serves etcd's protocol, if any."""
 
 
 class Members(NamedTuple):
@@ -184,16 +185,16 @@ class Members(NamedTuple):
 
 
 class AddedMember(NamedTuple):
-    """A member that was added just now, and all there are."""
+    """The member that was just added, and the resulting list of members."""
 
     member: Member
     members: Members
 
 
 class HashKv(NamedTuple):
-    """Of one member: members that agree on what they keep up to `revision` have equal hashes.
+    """One member's hash. Members with the same records up to `revision` have equal hashes.
 
-    Comparable only between answers with the same `compact_revision`.
+    Hashes are comparable only if they have the same `compact_revision`.
     """
 
     hash: int
@@ -202,14 +203,14 @@ class HashKv(NamedTuple):
 
 
 class Alarm(NamedTuple):
-    """Raised until cleared: `nospace` refuses what grows the store, `corrupt` everything."""
+    """An alarm. Until it is cleared, `nospace` rejects growth and `corrupt` rejects everything."""
 
     member_id: int
     kind: AlarmKind
 
 
 class Permission(NamedTuple):
-    """On `[key, range_end)`, or on `key` alone if `range_end` is empty."""
+    """A permission on `[key, range_end)`, or only on `key` if `range_end` is empty."""
 
     kind: PermissionKind
     key: bytes
@@ -224,10 +225,10 @@ class AuthStatus(NamedTuple):
 
 
 class Store(Protocol):
-    """The store as its users see it, whether remote (`StoreClient`) or in this process."""
+    """The store's interface, implemented by `StoreClient` and by `MemoryStore`."""
 
     async def execute(self, op: Op, *, serializable: bool = False) -> Any:
-        """The result of any operation; the calls below are short forms."""
+        """Execute any operation and return its result. The methods below are shortcuts."""
         ...
 
     async def range(
@@ -241,7 +242,7 @@ class Store(Protocol):
         count_only: bool = False,
         serializable: bool = False,
     ) -> RangeResult:
-        """Linearizable unless `serializable` (then maybe stale, from any member)."""
+        """Read keys linearizably. With `serializable`, any member may serve possibly stale data."""
         ...
 
     async def put(
@@ -257,7 +258,7 @@ class Store(Protocol):
     ) -> TxnResult: ...
 
     async def compact(self, revision: int) -> None:
-        """Forget superseded versions up to `revision`."""
+        """Discard the versions that were superseded up to `revision`."""
         ...
 
     def watch(
@@ -269,10 +270,11 @@ class Store(Protocol):
         prev_kv: bool = False,
         filters: Sequence[EventType] = (),
     ) -> AsyncGenerator[WatchBatch, None]:
-        """Changes from `start_revision` on (0: from now), each revision once and in order.
+        """Yield the changes from `start_revision` (0 means now), each revision once and in
+        order.
 
-        Events of a type in `filters` are left out. The first batch may be empty: it tells that
-        the watch stands. Raises Compacted.
+        Events whose type is in `filters` are omitted. The first batch may be empty, to confirm that
+        the watch is established. Raises Compacted.
         """
         ...
 

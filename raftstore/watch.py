@@ -1,9 +1,9 @@
-"""Watches deliver every revision once and in order, from any revision that is still kept.
+"""Watches deliver every revision once and in order, from any retained revision.
 
-A watcher is *synced* when it has been offered everything up to the current revision: then new
-events are queued for it as they happen. One that starts in the past, or whose queue is full,
-is *unsynced* and reads the history instead, a slice at a time, until it has caught up. So a slow
-watcher costs a bounded queue and misses nothing, unless compaction overtakes it: then it is told.
+A watcher is *synced* once it has been offered everything up to the current revision, and new events
+are then queued for it. A watcher that starts in the past, or whose queue is full, is *unsynced*: it
+reads the history in slices until it has caught up. A slow watcher therefore costs a bounded queue
+and misses nothing. If compaction overtakes it, it gets an error.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ MAX_QUEUED_EVENTS = 4096
 MAX_QUEUED_BYTES = 16 << 20
 """A queue shares its values with the store, but keeps them in memory after a compaction."""
 CATCH_UP_REVISIONS = 512
-"""Revisions looked at in one `take`, so that a long catch-up does not hold up others."""
+"""The revisions that one `take` examines, so that a long catch-up does not delay other work."""
 
 
 class Watcher:
-    """One subscription. `take` until it returns None, then wait for `notify` to be called."""
+    """One subscription. Call `take` until it returns None, and then wait for `notify`."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Watcher:
         return self.progress() if not self._announced else None
 
     def progress(self) -> WatchBatch | None:
-        """An empty batch with the watch's revision; None while events are waiting."""
+        """Return an empty batch with the current revision, or None while events are pending."""
         if self._queue or not self._synced or self._next_revision > self._hub.revision + 1:
             return None
         self._announced = True
@@ -77,7 +77,7 @@ class Watcher:
         self._hub.forget(self)
 
     def offer(self, revision: int, events: Sequence[Event], size_bytes: int) -> None:
-        """Called by the hub for each revision with events of interest."""
+        """Queue the matching events of one revision. The hub calls this."""
         if not self._synced or revision < self._next_revision:
             return
         if self._queued_events >= MAX_QUEUED_EVENTS or self._queued_bytes >= MAX_QUEUED_BYTES:
@@ -91,7 +91,7 @@ class Watcher:
         self._notify()
 
     def reset(self) -> None:
-        """The state was replaced by a snapshot: go on from the history that came with it."""
+        """Continue from the history after a snapshot has replaced the state."""
         if self._synced:
             self._synced = False
         self._notify()
@@ -118,7 +118,7 @@ class Watcher:
 
 
 class WatchHub:
-    """Offers each revision to the watchers that want it. Watchers of one key are looked up."""
+    """Offers each revision to the matching watchers. Single-key watchers are indexed by key."""
 
     def __init__(self, store: Callable[[], MvccStore]) -> None:
         self._store = store
@@ -148,7 +148,7 @@ class WatchHub:
         notify: Callable[[], None],
         filters: Collection[EventType] = (),
     ) -> Watcher:
-        """A watcher from `start_revision` (0: from the next one). Raises Compacted."""
+        """Create a watcher from `start_revision` (0 means the next one). Raises Compacted."""
         start = start_revision or self.revision + 1
         if start < self.store.compacted_revision:
             raise Compacted(self.store.compacted_revision)
@@ -183,7 +183,7 @@ class WatchHub:
                     watcher.offer(revision, alone, _size_bytes(event))
 
     def batch(self, revision: int, events: Sequence[Event], prev_kv: bool) -> WatchBatch:
-        """Watchers that want the very same events share a batch, so that it is packed once."""
+        """Return a batch that watchers of the same events share, so that it is packed once."""
         made_of, batch = self._made.get(prev_kv, (None, None))
         if batch is None or made_of is not events:
             told = events if prev_kv else [event._replace(prev_kv=None) for event in events]
@@ -192,13 +192,13 @@ class WatchHub:
         return batch
 
     def packed(self, batch: WatchBatch) -> bytes:
-        """The answer that tells it (see `wire.success`)."""
+        """Return a batch as a packed response: see `wire.success`."""
         if batch is not self._packed[0]:
             self._packed = batch, wire.success(batch)
         return self._packed[1]
 
     def reset(self) -> None:
-        """Tell all watchers that the store was replaced."""
+        """Notify all watchers that the store was replaced."""
         for watcher in [*self._ranges, *(w for same in self._single.values() for w in same)]:
             watcher.reset()
 

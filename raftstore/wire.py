@@ -1,7 +1,7 @@
-"""Encodes requests and results as msgpack, for links, log entries and snapshots.
+"""Encodes requests and results as msgpack, for connections, log entries and snapshots.
 
-Tuples are packed as arrays field by field, so types may grow new last fields with defaults.
-Whoever decodes a result knows what was asked, so results carry no tags.
+Tuples are packed as arrays, so a type can gain trailing fields with defaults. Results have no type
+tags, because the decoder knows the request.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from raftstore.types import (
 
 
 class Kind(IntEnum):
-    """First field of every operation; the numbers are in logs on disk, so they never change.
+    """The first field of every operation. The numbers are in logs on disk and must never change.
 
-    From 20 on they are questions: they are answered from the state and never logged.
+    Values from 20 on are queries, which are served from the state and never logged.
     """
 
     RANGE = 0
@@ -68,7 +68,7 @@ def pack(value: Any) -> bytes:
 
 
 def unpack(data: bytes | memoryview) -> Any:
-    """Raises InvalidRequest for anything that is not one msgpack value."""
+    """Decode msgpack. Raises InvalidRequest unless the data is exactly one value."""
     try:
         return msgpack.unpackb(data, strict_map_key=False)
     except (ValueError, msgpack.exceptions.UnpackException) as error:
@@ -87,7 +87,7 @@ def encode_op(op: Op) -> list[Any]:
 
 
 def decode_op(wire: Sequence[Any]) -> Op:
-    """Raises InvalidRequest for unknown kinds and wrong types."""
+    """Decode an operation. Raises InvalidRequest for unknown kinds and wrong types."""
     try:
         op: Op = _decode_op(wire)
         return op
@@ -99,7 +99,7 @@ def _decode_op(wire: Sequence[Any]) -> Any:
     kind, fields = wire[0], wire[1:]
     if kind == Kind.PUT:
         put = Put(*fields)
-        if tuple(map(type, put)) != _PUT_FIELDS:  # quicker, for most of what is decoded is this
+        if tuple(map(type, put)) != _PUT_FIELDS:  # A fast path, because most operations are puts.
             raise TypeError("put with a field of the wrong type")
         return put
     if kind == Kind.RANGE:
@@ -117,7 +117,7 @@ _RANGE_FIELDS = (bytes, bytes, int, int, bool, bool, str, str, int, int, int, in
 
 
 def _bounded(op: Range) -> Range:
-    """A limit below 0 is none, as in etcd; one that no list can reach, too."""
+    """Treat a negative limit, as etcd does, and an unreachably large one as no limit."""
     return op if 0 <= op.limit < 1 << 63 else op._replace(limit=0)
 
 
@@ -136,7 +136,7 @@ def key_values(wires: Sequence[Sequence[Any]]) -> list[KeyValue]:
 
 
 def decode_result(op: Op, wire: Sequence[Any]) -> Result:
-    """The result of `op` from its packed form."""
+    """Decode the result of `op`."""
     if isinstance(op, Range):
         revision, kvs, more, count = wire
         return RangeResult(revision, key_values(kvs), more, count)
@@ -168,17 +168,17 @@ def decode_batch(wire: Sequence[Any]) -> WatchBatch:
 
 
 def success(value: Any) -> bytes:
-    """A packed answer: `[true, value]`."""
+    """Pack the response `[true, value]`."""
     return pack((True, value))
 
 
 def failure(error: StoreError) -> bytes:
-    """A packed answer: `[false, error]`."""
+    """Pack the response `[false, error]`."""
     return pack((False, errors.encode(error)))
 
 
 def answer(wire: Sequence[Any]) -> Any:
-    """The value of an unpacked answer; raises the error that it carries."""
+    """Return the value of an unpacked response, or raise its error."""
     succeeded, value = wire
     if not succeeded:
         raise errors.decode(value)

@@ -1,6 +1,5 @@
-"""Backups of the store in the form of etcd's, so that either can be restored into the other.
+"""Backups in etcd's format, so that a backup of either store can be restored into the other.
 
-Belongs here: what etcd 3.4 keeps in the buckets of its bbolt database and how that becomes our
-records, saving a backup of a member, making data folders from one. How bbolt lays out a file is
-`raftstore.bolt`'s business.
+This package maps the buckets of etcd 3.4's bbolt database to the store's records, saves a member's
+backup, and creates data directories from a backup. The bbolt file layout is in `raftstore.bolt`.
 """

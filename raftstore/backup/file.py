@@ -1,7 +1,7 @@
-"""A backup as a file: a bbolt database with etcd's buckets, and its SHA-256 at the end.
+"""The backup file: a bbolt database with etcd's buckets, followed by its SHA-256.
 
-The checksum is there if the size leaves a remainder of 32 to a multiple of 512, as for etcdctl. A
-database copied out of a data folder of etcd has none.
+As in etcdctl, a file has a checksum if its size is 32 modulo 512. A database that was copied out of
+etcd's data directory has none.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ _SECTOR_BYTES = 512
 
 
 async def write(file: File, pieces: AsyncIterator[Any]) -> int:
-    """Write what a member exports (see `MemberClient.export`) as a database into an empty file.
+    """Write a member's export (see `MemberClient.export`) as a database into an empty file.
 
-    Returns its size in bytes; neither synced nor followed by a checksum yet.
+    Returns the size in bytes. The file is not synced and has no checksum yet.
     """
     bolt = BoltWriter(file)
     keys = bolt.bucket(records.KEYS)
@@ -44,7 +44,7 @@ async def write(file: File, pieces: AsyncIterator[Any]) -> int:
 
 
 def parts(file: File, size_bytes: int) -> Iterator[bytes]:
-    """The first `size_bytes`, piece by piece."""
+    """Yield the first `size_bytes` of the file in chunks."""
     for offset in range(0, size_bytes, READ_BYTES):
         yield file.read_at(offset, min(READ_BYTES, size_bytes - offset))
 
@@ -55,10 +55,10 @@ def seal(file: File, size_bytes: int) -> None:
 
 
 class Backup:
-    """An open backup. Raises InvalidBackup, here and whenever something of it is read."""
+    """An open backup. The constructor and every read can raise InvalidBackup."""
 
     def __init__(self, file: File, *, checked: bool = True) -> None:
-        """`checked`: refuse a file without its checksum."""
+        """With `checked`, a file without a valid checksum is rejected."""
         size_bytes = file.size()
         sealed = size_bytes % _SECTOR_BYTES == _DIGEST_BYTES
         if not sealed and checked:
@@ -74,7 +74,7 @@ class Backup:
 
     @cached_property
     def compacted(self) -> tuple[int, int]:
-        """Up to where a compaction has finished, and up to where one was asked for."""
+        """Return the revisions of the last finished and the last scheduled compaction."""
         return records.compacted(dict(self._items(records.META)))
 
     @cached_property
@@ -84,7 +84,7 @@ class Backup:
 
     @cached_property
     def head(self) -> Sequence[Any]:
-        """All but the records, as of `Machine.dump`."""
+        """Return the state without its records, in the form of `Machine.dump`."""
         return [
             self.revision,
             self.compacted[0],
@@ -99,7 +99,7 @@ class Backup:
         ]
 
     def records(self) -> Iterator[list[KeyValue]]:
-        """Those of each revision, in order."""
+        """Yield the records of each revision."""
         return records.revisions(self._items(records.KEYS))
 
     def _items(self, bucket: bytes) -> Iterator[Item]:

@@ -1,8 +1,9 @@
-"""The buckets of etcd's database and the parts of our state (see `Machine.dump`). Pure.
+"""Converts between the buckets of etcd's database and the state of `Machine.dump`. Pure.
 
-Keys of the bucket `key` are revisions: main, `_`, sub, and `t` behind a deletion; all numbers are
-big-endian. Values are etcd's protobuf messages. Sessions of clients and the key that signs tokens
-have no place in etcd: they end with a restoration, as etcd's own tokens do.
+The keys of the bucket `key` are revisions: the main revision, `_`, the sub-revision, and `t` for a
+deletion. Numbers are big-endian, and values are etcd's protobuf messages. etcd has no place for
+client sessions or the token signing key, so a restore invalidates both, as it does etcd's own
+tokens.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ Item = tuple[bytes, bytes]
 KEYS, META, LEASES, ALARMS = b"key", b"meta", b"lease", b"alarm"
 AUTH, USERS, ROLES, CLUSTER = b"auth", b"authUsers", b"authRoles", b"cluster"
 EMPTY = b"members", b"members_removed"
-"""A restored store has new members, so those of the old one are not saved."""
+"""These buckets stay empty, because a restored store has new members."""
 SCHEDULED, FINISHED = b"scheduledCompactRev", b"finishedCompactRev"
 CLUSTER_VERSION = b"3.4.0"
 KINDS: tuple[PermissionKind, ...] = "read", "write", "readwrite"
@@ -34,14 +35,14 @@ _DELETED = b"t"
 
 
 class InvalidBackup(Exception):
-    """A file is no backup of etcd or of this store, or it is damaged; the message says why."""
+    """The file is damaged or is not a backup. The message names the cause."""
 
 
 # ---- ours to etcd's
 
 
 def key_items(records: Sequence[KeyValue]) -> Iterator[Item]:
-    """Of one revision; the position of a record is its sub-revision."""
+    """Yield the bucket items of one revision. A record's position is its sub-revision."""
     for sub, kv in enumerate(records):
         key = _REVISION.pack(kv.mod_revision, b"_", sub)
         if kv.version:
@@ -64,7 +65,7 @@ def _key_value(kv: KeyValue) -> bytes:
 
 
 def buckets(head: Sequence[Any]) -> dict[bytes, list[Item]]:
-    """All but `key`, each with its items in order."""
+    """Return the sorted items of every bucket except `key`."""
     _, compacted, (_, leases), _, auth, alarms = head
     enabled, revision, _, users, roles = auth
     found = {
@@ -116,13 +117,13 @@ def _role(name: str, granted: Iterable[Sequence[Any]]) -> bytes:
 
 
 def revisions(items: Iterable[Item]) -> Iterator[list[KeyValue]]:
-    """The records of each revision, from the items of `key`. Raises InvalidBackup."""
+    """Group the items of the bucket `key` into revisions. Raises InvalidBackup."""
     for _, of_revision in groupby(items, key=lambda item: item[0][: _NUMBER.size]):
         yield [_record(key, value) for key, value in of_revision]
 
 
 def revision_of(key: bytes) -> int:
-    """The main revision that a key of the bucket `key` names. Raises InvalidBackup."""
+    """Return the main revision in a key of the bucket `key`. Raises InvalidBackup."""
     if len(key) not in (_REVISION.size, _REVISION.size + 1):
         raise InvalidBackup(f"{key!r} is no revision")
     main, separator, _ = _REVISION.unpack_from(key)
@@ -144,7 +145,7 @@ def _record(key: bytes, value: bytes) -> KeyValue:
 
 
 def compacted(meta: dict[bytes, bytes]) -> tuple[int, int]:
-    """Up to where a compaction has finished, and up to where one was asked for."""
+    """Return the revisions of the last finished and the last scheduled compaction."""
     finished, scheduled = (
         revision_of(meta[name]) if name in meta else 0 for name in (FINISHED, SCHEDULED)
     )
@@ -152,8 +153,11 @@ def compacted(meta: dict[bytes, bytes]) -> tuple[int, int]:
 
 
 def leases(items: Iterable[Item]) -> list[Any]:
-    """New ids count on from a random place: whoever was granted a lease after the backup was made
-    does not find somebody else's under its id."""
+    """Return the lease table of a backup.
+
+    New IDs start at a random value, so that a client whose lease was granted after the backup does
+    not find another client's lease under its ID.
+    """
     found = [_parsed(pb.LeaseRecord, value) for _, value in items]
     return [1 + secrets.randbits(48), [[lease.ID, lease.TTL] for lease in found]]
 

@@ -1,9 +1,9 @@
-"""Data folders of a new store, made from a backup: each member starts from the same snapshot.
+"""Creates the data directories of a new store from a backup.
 
-As with etcdctl, keys keep their revisions, versions and leases, users and roles stay, leases
-begin anew, and the members are those named here. A member's folder then holds one snapshot of the
-log's first entry, no log, and says whose it is: of a store with an id of its own, so that members
-of the one that was backed up, or of an earlier restoration, do not mix with it.
+As with etcdctl, keys keep their revisions, versions and leases, users and roles are kept, lease
+timers restart, and the caller names the members. Each directory gets the same snapshot at the first
+log index, no log, and the member's identity. The new store has its own ID, so its members cannot
+mix with those of the original or of an earlier restore.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ START = Position(1, 1)
 
 
 class FolderInUse(Exception):
-    """There is something where data would be restored to."""
+    """The target directory of a restore is not empty."""
 
 
 class Restored(NamedTuple):
-    """`revision`: of the new store; what is older than `compacted_revision` cannot be read."""
+    """The new store's revision. Revisions before `compacted_revision` cannot be read."""
 
     revision: int
     compacted_revision: int
@@ -57,12 +57,14 @@ def restore(
     bump_revision: int = 0,
     edit: Edit | None = None,
 ) -> Restored:
-    """Make the data folder of every member: `folders` by name, `peers` name to address.
+    """Create every member's data directory. `folders` and `peers` are keyed by member name.
 
-    `checked`: refuse a backup without its checksum. `bump_revision`: add this to the revision and
-    have everything before it compacted, so that watchers that have seen later revisions than the
-    backup's notice and list again. Raises InvalidBackup, FolderInUse, OSError; then no folder
-    has anything that a member would start from.
+    With `checked`, a backup without a checksum is rejected. `bump_revision` is added to the
+    revision and all earlier history is compacted, so that watchers that have seen later revisions
+    list again.
+
+    Raises InvalidBackup, FolderInUse or OSError. After an error, no member can start from any of
+    the directories.
     """
     for folder in folders.values():
         if disk.list(folder):
@@ -128,7 +130,7 @@ def _edited(backup: Backup, edit: Edit) -> list[KeyValue]:
 def _state(
     backup: Backup, bump_revision: int, edit: Edit | None
 ) -> tuple[list[Any], Iterable[Any]]:
-    """Head and chunks of a snapshot (see `ReplicatedState.cut`)."""
+    """Return the head and the chunks of a snapshot: see `ReplicatedState.cut`."""
     finished, scheduled = backup.compacted
     head = list(backup.head)
     records: Iterable[list[KeyValue]] = backup.records()

@@ -1,4 +1,4 @@
-"""Saving a backup: into a new file, verified as a restoration would, and only then named."""
+"""Saves a backup to a temporary file, verifies it as a restore would, and then renames it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PART = ".part"
 
 
 class Saved(NamedTuple):
-    """What a backup holds. `records`: versions of keys, deletions too."""
+    """A summary of a backup. `records` counts the versions of keys, including deletions."""
 
     revision: int
     records: int
@@ -23,9 +23,9 @@ class Saved(NamedTuple):
 
 
 async def save(disk: Disk, path: str, pieces: AsyncIterator[Any]) -> Saved:
-    """Save what a member exports. `path` is as before unless all went well.
+    """Save a member's export. `path` is replaced only on success.
 
-    Raises InvalidBackup if what was written cannot be read back, OSError, and what `pieces` does.
+    Raises InvalidBackup if the file cannot be read back, OSError, and the errors of `pieces`.
     """
     part = path + _PART
     with _new(disk, part) as file:
@@ -38,7 +38,7 @@ async def save(disk: Disk, path: str, pieces: AsyncIterator[Any]) -> Saved:
 
 
 def inspect(file: File) -> Saved:
-    """Read all of a backup. Raises InvalidBackup."""
+    """Read and verify a whole backup. Raises InvalidBackup."""
     backup = Backup(file)
     records = sum(map(len, backup.records()))
     return Saved(backup.head[0], records, file.size())
@@ -46,7 +46,7 @@ def inspect(file: File) -> Saved:
 
 @contextlib.contextmanager
 def _new(disk: Disk, path: str) -> Iterator[File]:
-    """An empty file; removed again after an error."""
+    """Provide an empty file, and remove it if the body raises."""
     file = disk.open(path, create=True)
     try:
         file.truncate(0)

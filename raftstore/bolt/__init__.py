@@ -1,5 +1,5 @@
-"""Files of bbolt, the database that etcd keeps its state in: read with checks, written whole.
+"""Reads and writes the files of bbolt, the database in which etcd keeps its state.
 
-Belongs here: pages, trees of pages, buckets. Does not belong here: what etcd puts in its buckets
-(`raftstore.backup`), and changing a file in place, which nobody needs.
+This package handles pages, page trees and buckets, and writes only whole files. The content of
+etcd's buckets is in `raftstore.backup`.
 """

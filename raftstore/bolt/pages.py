@@ -1,9 +1,9 @@
-"""The pages of a bbolt file as bytes (go.etcd.io/bbolt, file format version 2). Pure.
+"""Encodes and decodes the pages of a bbolt file (go.etcd.io/bbolt, file format 2). Pure.
 
-A page starts with its number, kind, number of elements and how many pages follow that belong to
-it (`overflow`). Elements tell where their key and value are, counted from the element itself.
-Numbers are little-endian. Pages 0 and 1 are two copies of `Meta`; the one with the greater
-transaction number and a right checksum counts.
+A page starts with its number, its kind, its element count and the number of overflow pages that
+follow it. An element has the offset of its key and value, relative to the element itself. Numbers
+are little-endian. Pages 0 and 1 are copies of `Meta`, and the valid one with the higher transaction
+number is used.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 PAGE_BYTES = 4096
 PAGE_SIZES = tuple(512 << shift for shift in range(8))
-"""Those that a file may have: the page size of the machine it was written on."""
+"""The possible page sizes. A file has the page size of the host that wrote it."""
 BRANCH, LEAF, META, FREELIST = 0x01, 0x02, 0x04, 0x10
 BUCKET = 0x01
-"""Flag of a leaf element: its value is the head of a bucket."""
+"""The flag of a leaf element whose value is a bucket header."""
 
 HEADER = struct.Struct("<QHHI")  # page, kind, elements, overflow
 LEAF_ELEMENT = struct.Struct("<IIII")  # flags, position, key bytes, value bytes
@@ -34,11 +34,11 @@ BranchElement = tuple[bytes, int]
 
 
 class DamagedFile(Exception):
-    """A file is no bbolt file, or not what was written; the message says where."""
+    """The file is damaged or is not a bbolt file. The message names the location."""
 
 
 class Meta(NamedTuple):
-    """`pages`: how many the file has. `root`: of the bucket of buckets."""
+    """A meta page. `pages` is the file's page count, and `root` is the root bucket's page."""
 
     page_bytes: int
     root: int
@@ -48,7 +48,7 @@ class Meta(NamedTuple):
 
 
 def encode_leaf(number: int, elements: Sequence[LeafElement]) -> bytes:
-    """`elements` in order of their keys: flags, key, value. As many whole pages as it takes."""
+    """Encode sorted (flags, key, value) elements as a leaf page, with overflow pages if needed."""
     heads: list[bytes] = []
     data: list[bytes] = []
     position = LEAF_ELEMENT.size * len(elements)
@@ -60,7 +60,7 @@ def encode_leaf(number: int, elements: Sequence[LeafElement]) -> bytes:
 
 
 def encode_branch(number: int, elements: Sequence[BranchElement]) -> bytes:
-    """`elements`: the first key below a child, and the child's page."""
+    """Encode a branch page. Each element is a child's first key and its page number."""
     heads, keys = [], []
     position = BRANCH_ELEMENT.size * len(elements)
     for key, child in elements:
@@ -71,7 +71,7 @@ def encode_branch(number: int, elements: Sequence[BranchElement]) -> bytes:
 
 
 def encode_freelist(number: int) -> bytes:
-    """No page is free."""
+    """Encode an empty freelist."""
     return _page(number, FREELIST, 0, b"")
 
 
@@ -83,7 +83,7 @@ def encode_meta(number: int, meta: Meta) -> bytes:
 
 
 def decode_meta(data: bytes) -> Meta | None:
-    """The meta page at the start of `data`; None if there is no intact one."""
+    """Decode the meta page at the start of `data`, or return None if it is invalid."""
     if len(data) < META_BYTES:
         return None
     body = data[HEADER.size : HEADER.size + _META.size]
@@ -96,7 +96,7 @@ def decode_meta(data: bytes) -> Meta | None:
 
 
 def decode_leaf(page: bytes) -> list[LeafElement]:
-    """The elements of a leaf page with all that overflows. Raises DamagedFile."""
+    """Decode a leaf page, including its overflow pages. Raises DamagedFile."""
     elements = []
     for address in _addresses(page, LEAF_ELEMENT.size):
         flags, position, key_bytes, value_bytes = LEAF_ELEMENT.unpack_from(page, address)
@@ -108,7 +108,7 @@ def decode_leaf(page: bytes) -> list[LeafElement]:
 
 
 def decode_branch(page: bytes) -> list[BranchElement]:
-    """The elements of a branch page. Raises DamagedFile."""
+    """Decode a branch page. Raises DamagedFile."""
     elements = []
     for address in _addresses(page, BRANCH_ELEMENT.size):
         position, key_bytes, child = BRANCH_ELEMENT.unpack_from(page, address)
@@ -119,7 +119,7 @@ def decode_branch(page: bytes) -> list[BranchElement]:
 
 
 def fnv64a(data: bytes) -> int:
-    """Fowler, Noll and Vo's 64-bit hash, variant 1a."""
+    """Compute the 64-bit FNV-1a hash."""
     value = 0xCBF29CE484222325
     for byte in data:
         value = (value ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF

@@ -1,7 +1,7 @@
-"""Reading a bbolt file that may be damaged: nothing in it is trusted.
+"""Reads a bbolt file without trusting its content, since it may be damaged.
 
-Every page must be inside the file, be of the kind expected, and hold keys that ascend over the
-whole bucket; no bucket has more pages than the file, however its pages refer to one another.
+Every page must lie inside the file and have the expected kind, and keys must ascend through the
+whole bucket. A bucket cannot visit more pages than the file has, so cycles are detected.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from raftstore.bolt.pages import DamagedFile, Meta
 Element = TypeVar("Element")
 MAX_DEPTH = 64
 MAX_PAGE_BYTES = 64 << 20
-"""With all that overflows; etcd's greatest value is far below."""
+"""The limit for a page with its overflow. etcd's largest value is far smaller."""
 
 
 class BoltFile:
-    """The buckets of a file, which stays open. Pages are read when they are needed."""
+    """The buckets of an open file. Pages are read on demand."""
 
     def __init__(self, file: File) -> None:
         """Raises DamagedFile unless there is an intact meta page."""
@@ -44,19 +44,19 @@ class BoltFile:
         return list(self._roots)
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values in order; none if there is no such bucket. Raises DamagedFile."""
+        """Yield a bucket's keys and values in order, if the bucket exists. Raises DamagedFile."""
         tree = self._roots.get(bucket)
         for flags, key, value in tree or ():
             if not flags & pages.BUCKET:
                 yield key, value
 
     def last(self, bucket: bytes) -> tuple[bytes, bytes] | None:
-        """The last item, without reading the others. Raises DamagedFile."""
+        """Return a bucket's last item without reading the others. Raises DamagedFile."""
         tree = self._roots.get(bucket)
         return tree.last() if tree is not None else None
 
     def page(self, number: int) -> bytes:
-        """A page with all that overflows. Raises DamagedFile."""
+        """Read a page with its overflow pages. Raises DamagedFile."""
         if not 2 <= number < self._meta.pages:
             raise DamagedFile(f"page {number} is outside of the file")
         size_bytes = self._meta.page_bytes
@@ -75,7 +75,7 @@ class BoltFile:
 
 
 class _Tree:
-    """A bucket: a tree of pages, or one page inside the element that names the bucket."""
+    """A bucket: either a tree of pages, or one page that is inlined in its parent's element."""
 
     def __init__(self, file: BoltFile, root: int, inline: bytes | None) -> None:
         self._file, self._root, self._inline = file, root, inline
@@ -122,7 +122,7 @@ class _Tree:
 
 
 def _meta(file: File) -> Meta:
-    """The newer intact one of the two meta pages."""
+    """Return the newer of the two meta pages that is valid."""
     found = [pages.decode_meta(file.read_at(0, pages.META_BYTES))]
     sizes = [found[0].page_bytes] if found[0] else pages.PAGE_SIZES
     found += [pages.decode_meta(file.read_at(size, pages.META_BYTES)) for size in sizes]

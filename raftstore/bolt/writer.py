@@ -1,6 +1,6 @@
-"""Writing a bbolt file front to back: keys come in order, so every page is written once.
+"""Writes a bbolt file sequentially. Keys arrive sorted, so every page is written once.
 
-Only the pages that are not full yet are in memory: one for each level of the tree.
+Only one partly filled page for each level of the tree is kept in memory.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from raftstore.bolt import pages
 from raftstore.bolt.pages import Meta
 
 _FIRST = 2
-"""Page after the two meta pages."""
+"""The first page after the two meta pages."""
 
 
 class BoltWriter:
-    """Buckets one after another into an empty file; `finish` makes it a valid one."""
+    """Writes buckets into an empty file, which is valid after `finish`."""
 
     def __init__(self, file: File) -> None:
         self._file = file
@@ -24,12 +24,12 @@ class BoltWriter:
         self._buckets: dict[bytes, TreeWriter] = {}
 
     def bucket(self, name: bytes) -> TreeWriter:
-        """A new bucket. Several may be filled at the same time."""
+        """Create a bucket. Several buckets may be filled at the same time."""
         tree = self._buckets[name] = TreeWriter(self)
         return tree
 
     def finish(self) -> int:
-        """The size of the file in bytes. It is not synced yet."""
+        """Write the root and meta pages, and return the file's size. The file is not synced."""
         root = TreeWriter(self)
         for name, tree in sorted(self._buckets.items()):
             root.add(name, pages.BUCKET_HEAD.pack(tree.finish(), 0), pages.BUCKET)
@@ -41,7 +41,7 @@ class BoltWriter:
         return self._next * pages.PAGE_BYTES
 
     def write(self, encode: Any, *elements: Any) -> int:
-        """Append `encode(page number, *elements)`; returns the page number."""
+        """Append `encode(page number, *elements)`, and return the page number."""
         number = self._next
         data: bytes = encode(number, *elements)
         self._file.write_at(number * pages.PAGE_BYTES, data)
@@ -50,7 +50,7 @@ class BoltWriter:
 
 
 class TreeWriter:
-    """A tree from its leaves up: a page that is full becomes an element of the level above."""
+    """Builds a tree bottom-up: each full page becomes an element of the level above."""
 
     def __init__(self, file: BoltWriter) -> None:
         self._file = file
@@ -58,14 +58,14 @@ class TreeWriter:
         self._last = b""
 
     def add(self, key: bytes, value: bytes, flags: int = 0) -> None:
-        """Keys are not empty and ascend. Raises ValueError."""
+        """Add an item. Raises ValueError unless keys are non-empty and ascending."""
         if key <= self._last:
             raise ValueError(f"key {key!r} does not come after {self._last!r}")
         self._last = key
         self._put(0, key, (flags, key, value), len(value))
 
     def finish(self) -> int:
-        """The page of the root."""
+        """Write the remaining pages, and return the root's page number."""
         depth = 0
         while depth < len(self._levels) - 1:
             self._flush(depth)
@@ -93,7 +93,7 @@ class TreeWriter:
 
 
 class _Level:
-    """The page of one level that is being filled."""
+    """The partly filled page of one level."""
 
     def __init__(self, encode: Any, element_bytes: int) -> None:
         self.encode, self.element_bytes = encode, element_bytes

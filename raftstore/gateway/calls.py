@@ -162,7 +162,7 @@ class _ProtobufChannel:
 
 
 def _parsed(request_type: Any, message: bytes) -> Any:
-    """Raises MalformedMessage."""
+    """Parse a protobuf request. Raises MalformedMessage."""
     try:
         return request_type.FromString(message)
     except DecodeError as error:

@@ -1,4 +1,4 @@
-"""Service Cluster: who the members are, and changes of them."""
+"""etcd's Cluster service, which lists and changes the members."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftstore.types import Member
 
 
 class Cluster:
-    """`peer_scheme`: of the URLs at which members reach one another, http or https."""
+    """`peer_scheme` is the scheme of the members' peer URLs, http or https."""
 
     name = "etcdserverpb.Cluster"
 
@@ -80,7 +80,7 @@ class Cluster:
 
 
 def _addresses(urls: Iterable[str]) -> list[str]:
-    """Host and port of each. Raises BadPeerAddress."""
+    """Return the host:port of each URL. Raises BadPeerAddress."""
     addresses = []
     for url in urls:
         parts = urlsplit(url)

@@ -1,4 +1,4 @@
-"""Between etcd's messages and the store's types. Headers of answers are filled in elsewhere."""
+"""Converts between etcd's messages and the store's types. The callers fill in response headers."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ COMPARE_TARGETS = {
 
 
 def range_of(request: Any) -> Range:
-    """Raises InvalidSortOption."""
+    """Convert a RangeRequest. Raises InvalidSortOption."""
     order, target = request.sort_order, request.sort_target
     if not (0 <= order < len(SORT_ORDERS) and 0 <= target < len(SORT_TARGETS)):
         raise InvalidSortOption("no such order or target")
@@ -76,7 +76,7 @@ def delete_of(request: Any) -> Delete:
 
 
 def txn_of(request: Any, limit: int = MAX_TXN_OPERATIONS) -> Txn:
-    """Raises TooManyOperations, InvalidRequest."""
+    """Convert a TxnRequest. Raises TooManyOperations or InvalidRequest."""
     limit -= max(map(len, (request.compare, request.success, request.failure)))
     if limit < 0:
         raise TooManyOperations(f"more than {MAX_TXN_OPERATIONS} operations")
@@ -145,10 +145,10 @@ def _response_op(result: Result) -> pb.ResponseOp:
         if isinstance(result, kind):
             response = convert(result)
             response.header.SetInParent()
-            if kind is not TxnResult:  # etcd leaves the header of a nested one empty
+            if kind is not TxnResult:  # etcd leaves a nested transaction's header empty.
                 response.header.revision = result.revision
             return pb.ResponseOp(**{name: response})
-    raise TypeError(f"no answer for {result!r}")
+    raise TypeError(f"no response type for {result!r}")
 
 
 _RESPONSES: tuple[tuple[type, str, Any], ...] = (

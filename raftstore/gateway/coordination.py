@@ -1,6 +1,7 @@
-"""Services Lock and Election of etcd's v3lock and v3election.
+"""etcd's Lock and Election services (v3lock and v3election).
 
-In etcd they are clients of their own member, and pass on the text of its errors without its code.
+In etcd these services are clients of their own member, so they pass on an error's text without its
+code.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from raftstore.gateway.status import Relayed, status_of
 from raftstore.gateway.view import UserView
 
 DEFAULT_TTL_S = 60
-"""Of the lease of a lock that is asked for without one; nobody keeps it alive."""
+"""The TTL of the lease for a lock that is requested without one. That lease is not renewed."""
 
 
 @contextmanager
 def _relaying(lost: str = "mutex: session is expired") -> Iterator[None]:
-    """`lost`: what to say if the claim does not stand (any more). Raises Relayed."""
+    """Convert errors to Relayed. `lost` is the message for a claim that is no longer held."""
     try:
         yield
     except Relayed:
@@ -110,15 +111,15 @@ class Elections:
         return pb.HeaderOnly(header=self._core.header(revision))
 
     def _leader_response(self, found: coordination.Found) -> Any:
-        """Raises NoLeader."""
+        """Build the response for an election's leader. Raises NoLeader."""
         if found.kv is None:
-            raise NoLeader("nobody has won")
+            raise NoLeader("the election has no leader")
         header = self._core.header(found.revision)
         return pb.LeaderResponse(header=header, kv=convert.key_value(found.kv))
 
 
 def _claim(request: Any) -> Claim:
-    """Raises Relayed."""
+    """Return the claim in a request's `leader` field. Raises Relayed."""
     if not request.HasField("leader"):
         raise Relayed('"leader" field must be provided')
     return Claim(request.leader.key, request.leader.rev, request.leader.lease)

@@ -1,4 +1,6 @@
-"""What all services of one gateway share: the store, who asks, and the head of every answer."""
+"""The parts that all services of a gateway share: the store, authentication and response
+headers.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +34,9 @@ from raftstore.types import MemberStatus, Op, Range, Txn
 from raftstore.wire import Kind
 
 LATEST_VERSION = "3.4.31"
-"""The version of etcd whose protocol this is; clients decide by it what they may ask. From this
-one on kube-apiserver relies on progress that is told on request."""
+"""The etcd version that the gateway reports, from which clients derive its features. From this
+version on, kube-apiserver relies on requested progress notifications.
+"""
 LEADER_TIMEOUT_S = 2.0
 """How long a request that the local member can also serve waits for the leader."""
 LEADERLESS_S = 2.0
@@ -44,21 +47,21 @@ T = TypeVar("T")
 
 
 class Asker(NamedTuple):
-    """Who sent a request; no name: nobody in particular.
+    """The sender of a request. An empty user name means that it is anonymous.
 
-    `revision`: that of the token, or BY_CERTIFICATE.
+    `revision` is the auth revision of the token, or BY_CERTIFICATE.
     """
 
     user: str = ""
     revision: int = 0
 
     def wrap(self, operation: Sequence[Any]) -> list[Any]:
-        """The operation as one that needs the user's permission."""
+        """Wrap an operation, so that the store checks this user's permissions."""
         return [Kind.AS_USER, self.user, self.revision, operation]
 
 
 class AuthKey(NamedTuple):
-    """What tokens are verified with."""
+    """The state that is needed to verify tokens."""
 
     enabled: bool = False
     revision: int = 0
@@ -66,7 +69,7 @@ class AuthKey(NamedTuple):
 
 
 class Core:
-    """`local`: the member that this gateway stands for."""
+    """`local` is the member that this gateway represents."""
 
     def __init__(
         self, seams: Seams, store: StoreClient, local: MemberClient, allowed: Organizations
@@ -159,7 +162,7 @@ class Core:
     # ---- headers
 
     def header(self, revision: int = 0) -> pb.ResponseHeader:
-        """`revision` 0: the newest that this gateway knows of."""
+        """Return a response header. Revision 0 means the newest that this gateway has seen."""
         self._revision = max(self._revision, revision)
         return pb.ResponseHeader(
             cluster_id=self._cluster_id,
@@ -169,13 +172,13 @@ class Core:
         )
 
     def header_without_revision(self) -> pb.ResponseHeader:
-        """Of what etcd answers from elsewhere than the keys."""
+        """Return the header for responses that do not come from the key space, as etcd does."""
         return pb.ResponseHeader(
             cluster_id=self._cluster_id, member_id=self._member_id, raft_term=self._term
         )
 
     async def status(self) -> MemberStatus:
-        """Of the local member. Raises Unavailable."""
+        """Return the local member's status. Raises Unavailable."""
         try:
             status = await self.local.status()
             self._cluster_id = self._cluster_id or (await self.local.member_list()).cluster_id
@@ -191,9 +194,9 @@ class Core:
     # ---- who asks
 
     async def identify(self, call: Request) -> Asker:
-        """By token, else by the common name of the client's certificate. Raises AuthError.
+        """Identify the sender by its token, or else by its certificate's CN. Raises AuthError.
 
-        A certificate must be of one of the store's organizations, as for the store itself.
+        As for the store itself, a certificate must name one of the store's organizations.
         """
         transport = call.connection.transport
         if transport is None or not is_allowed(transport, self._allowed):
@@ -218,9 +221,9 @@ class Core:
         return tokens.verify(text, self._auth.secret, self.seams.clock.wall())
 
     async def authenticate(self, name: str, password: str) -> str:
-        """A token. Raises AuthFailed, AuthNotEnabled."""
+        """Check a password and return a token. Raises AuthFailed or AuthNotEnabled."""
         if not (await self.store.auth_status()).enabled:
-            raise AuthNotEnabled("nobody needs to authenticate")
+            raise AuthNotEnabled("authentication is not enabled")
         try:
             hashed, revision, secret = await self.store.query([Kind.AUTH_STATE, "password", name])
         except UserNotFound as error:

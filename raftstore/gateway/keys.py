@@ -1,4 +1,4 @@
-"""Service KV."""
+"""etcd's KV service."""
 
 from __future__ import annotations
 
@@ -42,6 +42,6 @@ class Keys:
         return await self._core.respond(asker, convert.txn_of(request), convert.txn_response)
 
     async def compact(self, request: Any, asker: Asker) -> Any:
-        """What is compacted is gone at once, so `physical` makes no difference."""
+        """Compact the store. Compaction is always immediate, so `physical` has no effect."""
         revision = await self._core.command(asker, Kind.COMPACT, request.revision)
         return pb.HeaderOnly(header=self._core.header(revision))

@@ -1,4 +1,4 @@
-"""Service Lease."""
+"""etcd's Lease service."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from raftstore.types import Range
 from raftstore.wire import Kind
 
 MIN_TTL_S = 2
-"""A lease asked for less gets this: what etcd grants with its default election timeout."""
+"""Shorter TTLs are raised to this, as etcd does with its default election timeout."""
 
 
 class Leases:
@@ -44,7 +44,7 @@ class Leases:
         return pb.HeaderOnly(header=self._core.header(revision))
 
     async def keep_alive(self, requests: AsyncIterator[Any], asker: Asker) -> AsyncIterator[Any]:
-        """One answer per request, in order; a TTL of 0 says that the lease is gone."""
+        """Respond to each request in order. A TTL of 0 means that the lease does not exist."""
         async for request in requests:
             try:
                 ttl_s = (await self._core.store.lease_keep_alive(request.ID)).ttl_s

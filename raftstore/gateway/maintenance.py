@@ -1,4 +1,4 @@
-"""Service Maintenance."""
+"""etcd's Maintenance service."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ ALARMS: dict[int, AlarmKind] = {pb.NOSPACE: "nospace", pb.CORRUPT: "corrupt"}
 ALARM_NUMBERS: dict[str, Any] = {kind: number for number, kind in ALARMS.items()}
 NEVER_COMPACTED = -1
 PIECE_S = 30.0
-"""How long the member may take for one piece of a backup."""
+"""The timeout for one chunk of a member's export."""
 _logger = logging.getLogger(__name__)
 
 
 class Maintenance:
-    """`scratch_folder`: where backups are made before they are sent."""
+    """`scratch_folder` is the directory in which backups are written before they are sent."""
 
     name = "etcdserverpb.Maintenance"
 
@@ -52,7 +52,7 @@ class Maintenance:
         }
 
     async def alarm(self, request: Any, asker: Asker) -> Any:
-        """The alarms of a kind (NONE: all), or the one that was raised or cleared."""
+        """List the alarms of a kind (NONE means all), or raise or clear one alarm."""
         raised = [tuple(fields) for fields in await self._core.query(asker, Kind.ALARMS)]
         if request.action == pb.AlarmRequest.GET:
             wanted = (ALARMS.get(request.alarm), *(ALARMS.values() if not request.alarm else ()))
@@ -91,7 +91,7 @@ class Maintenance:
 
     async def defragment(self, request: Any, asker: Asker) -> Any:
         await self._core.check_administrator(asker)
-        _logger.info("asked to defragment: there is nothing to do, compaction frees all it can")
+        _logger.info("ignoring a defragment request: compaction already frees all space")
         return pb.HeaderOnly()
 
     async def hash(self, request: Any, asker: Asker) -> Any:
@@ -119,9 +119,10 @@ class Maintenance:
         return pb.HeaderOnly(header=self._core.header())
 
     async def snapshot(self, request: Any, asker: Asker) -> AsyncIterator[Any]:
-        """A database of etcd's form, piece by piece, and its SHA-256 at the end.
+        """Stream a database in etcd's format, followed by its SHA-256.
 
-        It is made in a file without a name first: its first page tells where everything is.
+        The database is first written to an unnamed file, because its first page refers to later
+        pages.
         """
         await self._core.check_administrator(asker)
         async with self._core.store.member(self._core.local.endpoint, PIECE_S) as member:

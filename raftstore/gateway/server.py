@@ -1,4 +1,4 @@
-"""`Gateway`: the etcd protocol of one member, as a component."""
+"""The component that serves etcd's protocol for one member."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TIMEOUT_S = 7.0
 """How long a request waits for a leader: etcd's 5 s and two election timeouts."""
 STATUS_S = 1.0
 SEARCH_S = 0.1
-"""How often the local member is asked while it does not answer or knows no leader."""
+"""The polling interval while the local member does not respond or knows no leader."""
 GRACE_S = 1.0
 
 
@@ -56,7 +56,7 @@ class Gateway:
         return self._address
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Raises OSError if the address is taken."""
+        """Start serving. Raises OSError if the address is in use."""
         settings = read(GatewaySettings, config)
         self._seams = seams
         self._store = StoreClient(settings.endpoints, settings.store_tls, TIMEOUT_S)
@@ -116,5 +116,5 @@ class Gateway:
         """Report ready if the local member responds and knows a leader."""
         ready = self._address is not None and self._core.has_leader
         return Health(
-            ready, "serving" if ready else "its member does not answer, or knows no leader"
+            ready, "serving" if ready else "its member does not respond or knows no leader"
         )

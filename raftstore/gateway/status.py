@@ -1,6 +1,6 @@
-"""The store's errors in etcd's words: gRPC status code and text (etcd 3.4, `rpctypes`).
+"""Maps the store's errors to etcd's gRPC status codes and texts (etcd 3.4, `rpctypes`).
 
-Clients of etcd recognise errors by the exact text.
+etcd's clients recognize errors by their exact text.
 """
 
 from __future__ import annotations
@@ -90,15 +90,15 @@ _TABLE: dict[type[StoreError], tuple[StatusCode, str]] = {
 
 
 class Relayed(StoreError):
-    """What a service of etcd was told that is a client itself: a text that has lost its code."""
+    """An error that one of etcd's client-side services passes on, with its text but no code."""
 
 
 class MalformedMessage(StoreError):
-    """Not what the protocol says: grpc-go tells it as an internal error."""
+    """A message violates the protocol. grpc-go reports this as an internal error."""
 
 
 def status_of(error: StoreError) -> tuple[StatusCode, str]:
-    """Code and text; what etcd has no text for keeps ours."""
+    """Return an error's code and text. An error that etcd does not have keeps its own text."""
     if isinstance(error, MalformedMessage):
         return StatusCode.INTERNAL, str(error)
     if isinstance(error, Relayed):

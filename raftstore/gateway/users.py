@@ -1,4 +1,4 @@
-"""Service Auth."""
+"""etcd's Auth service."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftstore.types import PermissionKind
 from raftstore.wire import Kind
 
 KINDS: tuple[str, ...] = get_args(PermissionKind)
-"""In the order of etcd's numbers."""
+"""The permission types, indexed by etcd's enum values."""
 TYPES: dict[str, Any] = {kind: number for number, kind in enumerate(KINDS)}
 
 
@@ -128,5 +128,5 @@ class Users:
 
 
 async def _hashed(password: str) -> bytes:
-    """In a thread, for it takes its time by intention."""
+    """Hash a password in a thread, because bcrypt is slow by design."""
     return await asyncio.to_thread(passwords.hash_password, password)

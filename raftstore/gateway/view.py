@@ -1,4 +1,4 @@
-"""The store as one user may see it."""
+"""A view of the store with one user's permissions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftstore.types import EventType, Lease, MemberStatus, Op, Range, WatchBatc
 
 
 class UserView(StoreCalls):
-    """A `Store` each of whose operations needs the user's permission."""
+    """A `Store` that checks the user's permission for every operation."""
 
     def __init__(self, core: Core, asker: Asker) -> None:
         self._core, self._asker = core, asker

@@ -1,8 +1,8 @@
-"""Service Watch: many watches over one stream, each with the guarantees of the store's watches.
+"""etcd's Watch service, which multiplexes many watches over one stream.
 
-Answers of all watches of a stream go through one bounded queue, so that a client that does not
-read holds up its own watches only. A progress request is answered once every watch of the stream
-has told all up to the revision that was current when it was asked.
+All watches of a stream share one bounded queue, so a client that does not read delays only its own
+watches. A progress request gets its response once every watch of the stream has sent all events up
+to the revision at the time of the request.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class _Stream:
         self._told = asyncio.Event()
         self._revision = 0
         self.turn = asyncio.Lock()
-        """Whoever tells of changes or progress holds it, so that revisions never go back."""
+        """Held while events or progress are sent, so that revisions never decrease."""
         self._progress_requests = 0
 
     async def read(self, requests: AsyncIterator[Any]) -> None:
@@ -115,7 +115,7 @@ class _Stream:
     # ---- requests
 
     async def _create(self, request: Any) -> None:
-        """Answered at once: the watch stands before the client learns that it does."""
+        """Create a watch. It is registered before the client receives the confirmation."""
         key, end = request.key or b"\0", request.range_end
         try:
             if request.start_revision < 0:
@@ -134,7 +134,7 @@ class _Stream:
             await watch.created.wait()
 
     def _new_id(self, wanted: int) -> int:
-        """Raises InvalidRequest."""
+        """Return the requested watch ID, or the next free one for 0. Raises InvalidRequest."""
         if wanted in self._watches and wanted:
             raise InvalidRequest("mvcc: duplicate watch ID provided on the WatchStream")
         if len(self._watches) >= MAX_WATCHES:
@@ -221,7 +221,7 @@ class _Stream:
 
 
 class _Watch:
-    """One watch: passes batches on. `revision`: all up to it was told."""
+    """Forwards the batches of one watch. All events up to `revision` have been sent."""
 
     task: asyncio.Task[None]
 
@@ -277,7 +277,7 @@ class _Watch:
             self.created.set()
 
     async def _tell_events(self, batch: WatchBatch) -> None:
-        """One response, or if the client takes fragments, as many as its size demands."""
+        """Send a batch in one response, or in fragments if the client accepts them."""
         events = [convert.event(event) for event in batch.events]
         fragments = [*_fragments(events)] if self._request.fragment else [events]
         for number, fragment in enumerate(fragments):

@@ -1,4 +1,4 @@
-"""Flow control (RFC 9113, 5.2): neither side sends more than the other has room for."""
+"""HTTP/2 flow control (RFC 9113, section 5.2)."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from raftstore.grpc_server import frames
 from raftstore.grpc_server.frames import MAX_WINDOW_BYTES, Violation
 
 TURN_BYTES = 256 << 10
-"""What is given to the socket at once."""
+"""The most data that is written to the socket at once."""
 
 
 class Sending(Protocol):
-    """A stream with data to send. `window`: how many bytes its client still takes."""
+    """A stream with data to send. `window` is the number of bytes that its client accepts."""
 
     id: int
     window: int
     unsent: bytearray
 
     def drained(self) -> None:
-        """All was sent."""
+        """Called when all data has been sent."""
 
 
 class Outflow:
-    """Sends the data of a connection's streams, each in its turn."""
+    """Sends the data of a connection's streams in round-robin order."""
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self._write = write
@@ -57,7 +57,7 @@ class Outflow:
         stream.drained()
 
     def next_turn(self) -> None:
-        """The socket has taken what was sent."""
+        """Continue sending after the socket has accepted the previous data."""
         self._room = TURN_BYTES
         self._go_on()
 
@@ -80,12 +80,12 @@ class Outflow:
     # ---- what the client says
 
     def widen(self, by_bytes: int) -> None:
-        """Raises Violation."""
+        """Increase the connection's window. Raises Violation."""
         self._window = _widened(self._window, by_bytes)
         self._go_on()
 
     def widen_stream(self, stream: Sending, by_bytes: int) -> None:
-        """Raises Violation."""
+        """Increase a stream's window. Raises Violation."""
         stream.window = _widened(stream.window, by_bytes)
         if stream in self._waiting:
             self._send_again(stream)
@@ -98,14 +98,14 @@ def _widened(window: int, by_bytes: int) -> int:
 
 
 class Credit:
-    """Tells when to let a client send more: each time half a window is used up."""
+    """Replenishes a receive window each time half of it has been used."""
 
     def __init__(self, window_bytes: int) -> None:
         self._half_bytes = window_bytes // 2
         self._taken_bytes = 0
 
     def take(self, size_bytes: int) -> int:
-        """How much more to allow now."""
+        """Account for received bytes, and return the window increment to send, or 0."""
         self._taken_bytes += size_bytes
         if self._taken_bytes < self._half_bytes:
             return 0

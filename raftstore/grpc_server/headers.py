@@ -13,11 +13,11 @@ Headers = Mapping[bytes, bytes]
 MAX_BYTES = 16 << 10
 MAX_KNOWN = 100
 EMPTY_TABLE = b"\x20"
-"""At the start of a block: the sender's table has no room."""
+"""The instruction at the start of a block that sets the dynamic table's size to 0."""
 
 
 class _Table(HeaderTable):
-    """Counts what is entered."""
+    """A dynamic table that counts its insertions."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -29,10 +29,10 @@ class _Table(HeaderTable):
 
 
 class HeaderReader:
-    """Of one connection.
+    """Decodes the header blocks of one connection.
 
-    A block that enters nothing into the table, as most of a busy client's, means the same until
-    another one does: it is decoded once.
+    Most blocks of a busy client do not change the dynamic table. Their results are cached until
+    another block changes it.
     """
 
     def __init__(self) -> None:
@@ -41,7 +41,7 @@ class HeaderReader:
         self._known: dict[bytes, Headers] = {}
 
     def read(self, block: bytes) -> Headers:
-        """Raises Violation."""
+        """Decode a header block. Raises Violation."""
         found = self._known.get(block)
         if found is None:
             before = self._table.entered
@@ -61,11 +61,11 @@ class HeaderReader:
 
 
 def _resizes(block: bytes) -> bool:
-    """Whether it begins with a new size of the table, which may drop entries."""
+    """Return whether a block starts with a table size update, which may evict entries."""
     return block[:1] != b"" and block[0] & 0xE0 == EMPTY_TABLE[0]
 
 
 def block(headers: Mapping[str, str]) -> bytes:
-    """A block that needs no table, and so can be sent again and again."""
+    """Encode headers without the dynamic table, so that the block can be reused."""
     fields = [hpack.NeverIndexedHeaderTuple(*item) for item in headers.items()]
     return hpack.Encoder().encode(fields, huffman=False)

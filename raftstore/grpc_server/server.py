@@ -40,7 +40,7 @@ class Server:
         self._idle = asyncio.Event()
 
     async def start(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
-        """Raises OSError if the address is taken."""
+        """Start listening. Raises OSError if the address is in use."""
         if tls is not None:
             tls.set_alpn_protocols(["h2", "http/1.1"])
         self._listener = await self._seams.network.listen(host, port, self.protocol, tls=tls)

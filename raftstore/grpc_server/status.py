@@ -1,4 +1,4 @@
-"""How a call of gRPC ends."""
+"""The status of a finished gRPC call."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class StatusCode(IntEnum):
-    """As gRPC numbers them."""
+    """gRPC's status codes."""
 
     OK = 0
     CANCELLED = 1
@@ -28,7 +28,7 @@ class StatusCode(IntEnum):
 
 
 class CallFailed(Exception):
-    """What the client is told instead of an answer."""
+    """An error that is sent to the client as the call's status."""
 
     def __init__(self, code: StatusCode, text: str) -> None:
         super().__init__(text)

@@ -1,4 +1,4 @@
-"""Alarms: what every member refuses until an administrator has seen to it."""
+"""Alarms make every member reject requests until an administrator clears them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ KINDS: tuple[str, ...] = get_args(AlarmKind)
 
 
 class Alarms:
-    """Which members raised what."""
+    """The active alarms, each with the member that raised it."""
 
     def __init__(self) -> None:
         self._raised: set[Alarm] = set()
@@ -28,7 +28,7 @@ class Alarms:
         return sorted(self._raised)
 
     def check(self, operation: Sequence[Any]) -> None:
-        """Raises NoSpace for an operation that grows the store, Corrupt for any."""
+        """Raise Corrupt for any operation, or NoSpace for one that grows the store, if alarmed."""
         if not self._raised:
             return
         kinds = {alarm.kind for alarm in self._raised}
@@ -42,7 +42,7 @@ class Alarms:
 
 
 def alarm(member_id: Any, kind: Any) -> Alarm:
-    """Raises InvalidRequest."""
+    """Build a validated alarm. Raises InvalidRequest."""
     if kind not in KINDS or not isinstance(member_id, int):
         raise InvalidRequest(f"no such alarm: {kind!r} of member {member_id!r}")
     return Alarm(member_id, kind)

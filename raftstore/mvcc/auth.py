@@ -1,7 +1,7 @@
-"""Users, roles and permissions: part of the replicated state, with the rules of etcd 3.4.
+"""Users, roles and permissions as part of the replicated state, with the rules of etcd 3.4.
 
-Passwords arrive hashed, for a hash needs randomness and the same entry must give the same state
-on every member. `secret` signs the tokens of users (see `raftstore.tokens`).
+Passwords arrive hashed, because hashing needs randomness and an entry must have the same effect on
+every member. `secret` signs users' tokens: see `raftstore.tokens`.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from raftstore.mvcc.permissions import Need, covers
 from raftstore.types import AuthStatus, Permission
 
 ROOT = "root"
-"""The user who administers, and the role that may do anything."""
+"""The name of the administrator, and of the role that has all permissions."""
 PERMISSION_KINDS = ("read", "write", "readwrite")
 
 
 @dataclass
 class User:
-    """`password`: its hash; empty: this user cannot authenticate by password.
+    """A user. `password` is a hash, and is empty if password authentication is disabled.
 
-    `since`: the auth revision at which it got this password; older tokens are of no use.
+    `since` is the auth revision at which the password was set. Older tokens are invalid.
     """
 
     password: bytes
@@ -47,7 +47,7 @@ class User:
 
 
 class Auth:
-    """Each change raises an AuthError and changes nothing, or counts `revision` up."""
+    """A change either increments `revision`, or raises an AuthError and has no effect."""
 
     def __init__(self) -> None:
         self.enabled, self.revision, self.secret = False, 1, b""
@@ -68,13 +68,13 @@ class Auth:
         }
 
     def change(self, action: str, *arguments: Any) -> None:
-        """Carry out one change. Raises AuthError, InvalidRequest."""
+        """Apply one change. Raises AuthError or InvalidRequest."""
         self.check_form(action, arguments)
         self._changes[action][0](*arguments)
         self.revision += 1
 
     def check_form(self, action: str, arguments: Iterable[Any]) -> None:
-        """Refuse what is no change at all. Raises InvalidRequest."""
+        """Raise InvalidRequest if the action is unknown or its arguments are malformed."""
         known = isinstance(action, str) and action in self._changes
         kinds = self._changes[action][1] if known else None
         given = tuple(arguments)
@@ -84,10 +84,10 @@ class Auth:
     # ---- who may do what
 
     def check(self, user: str, revision: int, needs: Iterable[Need]) -> None:
-        """Raises AuthError unless `user` has what is needed.
+        """Raise AuthError unless `user` has all the required permissions.
 
-        `revision` is that of the user's token. Without one it is 0, or negative for somebody whom
-        a certificate names (if it names nobody: an unknown user, as in etcd).
+        `revision` is the auth revision of the user's token. It is 0 without a token, and negative
+        for a user from a certificate. As in etcd, a certificate without a CN is an unknown user.
         """
         if not self.enabled:
             return
@@ -100,7 +100,7 @@ class Auth:
             raise PermissionDenied("the user's roles do not permit this")
 
     def _is_current(self, user: str, revision: int) -> bool:
-        """Whether a token that was given at `revision` still counts: roles may have changed."""
+        """Return whether a token from `revision` is still valid. Role changes do not affect it."""
         return user in self._users and revision >= self._users[user].since
 
     def check_administrator(self, user: str, revision: int) -> None:
@@ -111,7 +111,7 @@ class Auth:
             raise PermissionDenied("only root may do this")
 
     def _permissions(self, user: str) -> list[Permission] | None:
-        """All that the user's roles grant; None is everything."""
+        """Return the permissions of the user's roles, or None if the user may do everything."""
         found = self._users.get(user)
         if found is None:
             raise PermissionDenied("there is no such user")
@@ -129,7 +129,7 @@ class Auth:
         return sorted(self._users)
 
     def user(self, name: str) -> User:
-        """Raises UserNotFound."""
+        """Return a user. Raises UserNotFound."""
         if name not in self._users:
             raise UserNotFound(f"there is no user {name!r}")
         return self._users[name]
@@ -138,7 +138,7 @@ class Auth:
         return sorted(self._roles)
 
     def role(self, name: str) -> list[Permission]:
-        """Its permissions in order of their keys. Raises RoleNotFound."""
+        """Return a role's permissions, sorted by key. Raises RoleNotFound."""
         return sorted(self._role(name).values(), key=lambda p: (p.key, p.range_end))
 
     def has_role(self, user: str, role: str) -> bool:

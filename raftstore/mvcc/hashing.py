@@ -1,4 +1,4 @@
-"""A hash of all that a store keeps, equal on members that agree."""
+"""Hashes all records of a store, so that members can compare their data."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from raftstore.mvcc.store import MvccStore
 from raftstore.types import HashKv
 
 SLICE = 2000
-"""Revisions between two yields: some milliseconds, so that a member stays responsive."""
+"""The revisions between two yields. They take a few milliseconds, so a member stays responsive."""
 
 
 def hashing(store: MvccStore, revision: int = 0) -> Generator[None, None, HashKv]:
-    """Hash the records up to `revision` (0: all) as they are now; yields between slices.
+    """Hash the current records up to `revision` (0 means all), yielding between slices.
 
-    Raises Compacted, FutureRevision, both before the first yield.
+    Raises Compacted or FutureRevision before the first yield.
     """
     if revision > store.revision:
         raise FutureRevision(store.revision)

@@ -1,4 +1,4 @@
-"""Every kept record in order of revision, for watches that catch up and for snapshots."""
+"""All retained records in order of revision, for snapshots and for watches that catch up."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ class History:
                 del self._by_revision[revision]
 
     def cut(self) -> Iterator[Records]:
-        """All records as of this call, in order; later changes do not show."""
+        """Return all current records in order. Later changes do not affect the iterator."""
         return iter(list(self._by_revision.values()))
 
 
 def record_size_bytes(record: KeyValue) -> int:
-    """About what a record occupies: its bytes and a constant for what holds them."""
+    """Estimate a record's memory: its key and value, plus a constant overhead."""
     return len(record.key) + len(record.value) + 200

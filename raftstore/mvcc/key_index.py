@@ -1,8 +1,8 @@
-"""Which versions of which keys exist: the current ones, and each key's history.
+"""The index of keys, with the current version and the history of each key.
 
-A key's history is the list of its records in order of revision. A deletion is a record of
-version 0 and ends a generation; the next put starts another one at version 1. A key changes at
-most once in a revision (the transaction rules see to that), so the revision finds the record.
+A key's history is the list of its records in order of revision. A deletion is a record of version
+0, and the next put starts again at version 1. Transactions change a key at most once per revision,
+so a revision identifies a record.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _REVISION = attrgetter("mod_revision")
 
 
 class KeyIndex:
-    """Sorted keys with their current version (`live`) and all versions that are kept."""
+    """Sorted keys with their current version (`live`) and all retained versions."""
 
     def __init__(self) -> None:
         self._live = SortedDict()
         self._histories = SortedDict()
 
     def get(self, key: bytes) -> KeyValue | None:
-        """The current version of `key`."""
+        """Return the current version of `key`, or None."""
         found: KeyValue | None = self._live.get(key)
         return found
 
@@ -42,12 +42,13 @@ class KeyIndex:
         if not record.version:
             live.pop(key, None)
         elif key in live:
-            dict.__setitem__(live, key, record)  # the order of keys stays: half the cost
+            # The key order is unchanged, so this halves the cost.
+            dict.__setitem__(live, key, record)
         else:
             live[key] = record
 
     def count(self, key: bytes, range_end: bytes) -> int:
-        """How many keys exist now in the range, in O(log n)."""
+        """Count the keys that currently exist in a range, in O(log n)."""
         if not range_end:
             return int(key in self._live)
         last = self._last(range_end)
@@ -56,7 +57,7 @@ class KeyIndex:
         return number
 
     def current(self, key: bytes, range_end: bytes, limit: int = 0) -> list[KeyValue]:
-        """Current versions in key order, at most `limit` (0: all)."""
+        """Return the current versions in key order, at most `limit` (0 means all)."""
         if not range_end:
             found = self._live.get(key)
             return [found] if found else []
@@ -67,7 +68,7 @@ class KeyIndex:
         return [live[k] for k in (islice(keys, limit) if limit else keys)]
 
     def at(self, revision: int, key: bytes, range_end: bytes) -> Iterator[KeyValue]:
-        """Versions that were current at `revision`, in key order."""
+        """Yield the versions that were current at `revision`, in key order."""
         for name in self._known(key, range_end):
             found = self.version_at(name, revision)
             if found is not None:
@@ -86,7 +87,7 @@ class KeyIndex:
         return bool(end - known.bisect_left(key) > limit)
 
     def version_at(self, key: bytes, revision: int) -> KeyValue | None:
-        """The version of `key` that was current at `revision`, as far as it is kept."""
+        """Return the version of `key` that was current at `revision`, if it is retained."""
         history = self._histories.get(key)
         if not history:
             return None
@@ -97,10 +98,10 @@ class KeyIndex:
         return record
 
     def compact(self, key: bytes, revision: int) -> list[KeyValue]:
-        """Forget what `revision` superseded; return what was forgotten.
+        """Remove and return the key's records that were superseded at `revision`.
 
-        A deletion at exactly `revision` stays until the next compaction, so that a watch from
-        there still sees it (etcd's rule).
+        As in etcd, a deletion at exactly `revision` stays until the next compaction, so that a
+        watch from that revision still sees it.
         """
         history = self._histories.get(key)
         if not history:

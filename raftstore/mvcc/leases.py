@@ -13,7 +13,7 @@ MAX_LEASE_ID = 2**63 - 1
 
 
 class LeaseTable:
-    """Leases by id; usable as a collection of the ids that exist."""
+    """The leases by ID. The table is also a collection of the existing IDs."""
 
     def __init__(self) -> None:
         self._ttls_s: dict[int, int] = {}
@@ -30,18 +30,18 @@ class LeaseTable:
         return len(self._ttls_s)
 
     def ttl_s(self, lease_id: int) -> int:
-        """What was granted. Raises LeaseNotFound."""
+        """Return a lease's granted TTL. Raises LeaseNotFound."""
         try:
             return self._ttls_s[lease_id]
         except KeyError:
             raise LeaseNotFound(f"lease {lease_id} does not exist") from None
 
     def keys(self, lease_id: int) -> list[bytes]:
-        """The keys attached, sorted (so that a revocation is the same everywhere)."""
+        """Return a lease's keys, sorted so that every member revokes them in the same order."""
         return sorted(self._keys.get(lease_id, ()))
 
     def grant(self, ttl_s: int, lease_id: int) -> int:
-        """Add a lease; id 0 takes the next free one. Raises InvalidRequest."""
+        """Add a lease and return its ID. ID 0 selects the next free one. Raises InvalidRequest."""
         if ttl_s > MAX_TTL_S:
             raise LeaseTtlTooLarge(f"a lease lives at most {MAX_TTL_S} s")
         if ttl_s <= 0 or not 0 <= lease_id <= MAX_LEASE_ID:
@@ -63,7 +63,7 @@ class LeaseTable:
         self._keys.pop(lease_id, None)
 
     def follow(self, events: Iterable[Event]) -> None:
-        """Keep the attachments up to date with what happened to keys."""
+        """Update the keys of leases from the events of a revision."""
         for event in events:
             previous = event.prev_kv
             if previous is not None and previous.lease:
@@ -72,11 +72,13 @@ class LeaseTable:
                 self._keys.setdefault(event.kv.lease, set()).add(event.kv.key)
 
     def dump(self) -> list[Any]:
-        """For a snapshot: `[next id, [[id, ttl], ...]]`; attachments follow from the keys."""
+        """Return `[next id, [[id, ttl], ...]]` for a snapshot. The attachments follow from the
+        keys.
+        """
         return [self._next_id, [list(item) for item in self._ttls_s.items()]]
 
     def load(self, dumped: list[Any], attached: Iterable[tuple[bytes, int]]) -> None:
-        """The inverse of `dump`; `attached`: (key, lease) of every key that has a lease."""
+        """Invert `dump`. `attached` has (key, lease) for every key with a lease."""
         self._next_id, ttls = dumped
         self._ttls_s = {lease_id: ttl_s for lease_id, ttl_s in ttls}
         self._keys = {}

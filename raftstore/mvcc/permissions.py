@@ -1,7 +1,7 @@
-"""Permissions that an operation needs, and whether a user's permissions cover them.
+"""Determines the permissions that an operation needs, and whether a user has them.
 
-The rules are those of etcd 3.4 (`auth/store.go`, `etcdserver/apply_auth.go`): previous values
-count as reading, a comparison as well; permissions of several roles add up to longer ranges.
+The rules are those of etcd 3.4 (`auth/store.go`, `etcdserver/apply_auth.go`). Previous values and
+comparisons count as reads, and the ranges of several roles are merged.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class Need(NamedTuple):
 
 
 def needs(op: Op, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[Need]:
-    """A put with a lease needs what revoking the lease would delete."""
+    """Yield the required permissions. A put with a lease also needs the lease's other keys."""
     if isinstance(op, Range):
         yield Need("read", op.key, op.range_end)
     elif isinstance(op, Delete):
@@ -48,7 +48,7 @@ def _needs_of_txn(txn: Txn, lease_keys: Callable[[int], Iterable[bytes]]) -> Ite
 
 
 def covers(permissions: Iterable[Permission], need: Need) -> bool:
-    """Whether the permissions together span every key that is needed."""
+    """Return whether the permissions together cover every required key."""
     spans = [_span(p) for p in permissions if p.kind in (need.access, "readwrite")]
     spans.sort(key=itemgetter(0))
     return _reaches(spans, need)
@@ -68,7 +68,7 @@ def _reaches(spans: Sequence[tuple[bytes, bytes | None]], need: Need) -> bool:
 
 
 def _span(permission: Permission) -> tuple[bytes, bytes | None]:
-    """`[first, end)`; an end of None is that of all keys."""
+    """Return the interval `[first, end)`, where an end of None is unbounded."""
     if not permission.range_end:
         return permission.key, permission.key + b"\0"
     return permission.key, None if permission.range_end == ALL_FROM else permission.range_end

@@ -1,4 +1,4 @@
-"""Checks requests before they are replicated or answered."""
+"""Validates requests before they are replicated or served."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _GROWING = (Kind.PUT, Kind.TXN, Kind.LEASE_GRANT)
 
 
 def grows(operation: Sequence[Any]) -> bool:
-    """Whether an operation adds to what the store holds, so that a quota concerns it."""
+    """Return whether an operation adds data to the store, so that the quota applies."""
     kind = operation[0]
     if kind == Kind.AS_USER:
         return grows(operation[3])
@@ -26,7 +26,7 @@ def grows(operation: Sequence[Any]) -> bool:
 
 
 def check(operation: Sequence[Any]) -> None:
-    """Refuse, before it is replicated, what every member would refuse. Raises InvalidRequest."""
+    """Raise InvalidRequest, before replication, for a write that every member would reject."""
     kind = operation[0] if operation else None
     if kind == Kind.AS_USER:
         check(_inner(operation))
@@ -45,7 +45,7 @@ def check(operation: Sequence[Any]) -> None:
 
 
 def check_question(operation: Sequence[Any]) -> None:
-    """Refuse what is no question to `Machine.query`. Raises InvalidRequest."""
+    """Raise InvalidRequest unless the operation is a valid argument of `Machine.query`."""
     kind = operation[0] if operation else None
     if kind == Kind.AS_USER:
         check_question(_inner(operation))

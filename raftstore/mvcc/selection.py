@@ -1,7 +1,7 @@
-"""Applies the options of a range request: bounds on revisions, then order, then limit.
+"""Applies the options of a range request: revision bounds, then the sort order, then the limit.
 
-The rules are those of etcd 3.4 (`etcdserver/apply.go`, Range): a target other than the key implies
-ascending order, and the bounds count neither in `count` nor in what `limit` cuts before them.
+The rules are those of etcd 3.4 (`etcdserver/apply.go`, Range). A sort target other than the key
+implies ascending order, and `count` ignores the bounds.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SORT_ORDERS = ("", "ascend", "descend")
 
 
 def needs_all(request: Range) -> bool:
-    """Whether a limit may only be applied once every key of the range is known."""
+    """Return whether the whole range must be read before the limit can be applied."""
     in_key_order = request.sort_target == "key" and request.sort_order != "descend"
     return not in_key_order or has_bounds(request)
 
@@ -38,7 +38,7 @@ def has_bounds(request: Range) -> bool:
 
 
 def select(kvs: list[KeyValue], request: Range) -> list[KeyValue]:
-    """`kvs`, in key order, as the request wants to see them; the limit is not applied yet."""
+    """Filter and sort key-ordered `kvs` as requested, without applying the limit."""
     if has_bounds(request):
         kvs = [*_within_bounds(kvs, request)]
     if request.sort_target == "key":
@@ -56,5 +56,5 @@ def _within_bounds(kvs: Iterable[KeyValue], request: Range) -> Iterable[KeyValue
 
 
 def _within(revision: int, low: int, high: int) -> bool:
-    """0 is no bound."""
+    """Check a revision against two bounds, where 0 means unbounded."""
     return revision >= low and (not high or revision <= high)

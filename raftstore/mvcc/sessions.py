@@ -1,9 +1,11 @@
-"""Exactly-once writes: remembers the answers to each client's recent requests.
+"""Exactly-once writes: remembers the responses to each client's recent requests.
 
-A client opens a session, numbers its writes, and tells with each the lowest number whose answer
-it still lacks (`acknowledged` is everything below). A retry finds its recorded answer instead of
-being executed again (Ongaro's thesis, section 6.3). Both dimensions are bounded; what had to be
-forgotten is refused as SessionExpired, never executed twice.
+A client opens a session and numbers its writes. Each write includes the lowest number whose
+response the client still lacks, and all lower numbers are `acknowledged`. A retry gets the recorded
+response and is not executed again (Ongaro's thesis, section 6.3).
+
+The numbers of sessions and of responses are bounded. A retry whose response was evicted fails with
+SessionExpired.
 """
 
 from __future__ import annotations
@@ -14,11 +16,11 @@ from raftstore.errors import SessionExpired
 
 MAX_SESSIONS = 4096
 MAX_ANSWERS = 4096
-"""Per session; clients keep far fewer requests in flight."""
+"""The limit per session. Clients have far fewer requests in flight."""
 
 
 class Session:
-    """Answers by sequence number, of those at or above `floor`."""
+    """The recorded responses by sequence number, from `floor` upwards."""
 
     __slots__ = ("answers", "floor")
 
@@ -27,7 +29,9 @@ class Session:
         self.answers: dict[int, bytes] = {}
 
     def acknowledge(self, floor: int) -> None:
-        """Forget answers that the client has received. Costs what it forgets."""
+        """Discard the responses that the client has received, in time proportional to their
+        count.
+        """
         if floor <= self.floor:
             return
         if floor - self.floor <= len(self.answers):
@@ -44,7 +48,7 @@ class Session:
 
 
 class Sessions:
-    """Open sessions, the least recently used first."""
+    """The open sessions, in least recently used order."""
 
     def __init__(self) -> None:
         self._sessions: dict[int, Session] = {}
@@ -53,7 +57,9 @@ class Sessions:
         return len(self._sessions)
 
     def open(self, client: int) -> None:
-        """Idempotent, so it may be retried. Evicts the least recently used beyond the bound."""
+        """Open a session idempotently, and evict the least recently used one if there are too
+        many.
+        """
         self._sessions[client] = self._sessions.pop(client, Session())
         if len(self._sessions) > MAX_SESSIONS:
             del self._sessions[next(iter(self._sessions))]
@@ -62,14 +68,14 @@ class Sessions:
         self._sessions.pop(client, None)
 
     def enter(self, client: int, sequence: int, acknowledged: int) -> Session:
-        """The session, for a request numbered `sequence`. Raises SessionExpired."""
+        """Return the session for the request with this sequence number. Raises SessionExpired."""
         session = self._sessions.pop(client, None)
         if session is None:
             raise SessionExpired("session was closed or evicted")
         self._sessions[client] = session
         session.acknowledge(acknowledged)
         if sequence < session.floor:
-            raise SessionExpired("the answer to this request is not kept any more")
+            raise SessionExpired("the response to this request is no longer retained")
         return session
 
     def dump(self) -> list[Any]:

@@ -1,7 +1,7 @@
-"""The replicated state machine: batches of client requests in, packed answers out.
+"""The replicated state machine, which turns batches of client requests into packed responses.
 
-Deterministic: the same batches in the same order give the same state and the same answers on
-every member. An error is an answer like any other; a refused request changes nothing.
+It is deterministic: the same batches in the same order give the same state and responses on every
+member. An error is an ordinary response, and a rejected request changes nothing.
 """
 
 from __future__ import annotations
@@ -34,21 +34,21 @@ from raftstore.types import (
 from raftstore.wire import Kind
 
 NO_CLIENT = 0
-"""The client of requests that members make themselves; they have no session."""
+"""The client ID of requests that members make themselves, without a session."""
 
 
 class Request(NamedTuple):
-    """One operation of a batch: see `sessions` for the numbers."""
+    """One operation of a batch. `sessions` explains the numbers."""
 
     client: int
     sequence: int
     acknowledged: int
     operation: bytes
-    """Packed: `[kind, fields...]`."""
+    """The packed list `[kind, fields...]`."""
 
 
 class Machine:
-    """Store, leases, sessions, alarms, users. `on_revision(revision, events)` hears of writes."""
+    """The store, leases, sessions, alarms and users. Each write calls `on_revision`."""
 
     def __init__(self, on_revision: Callable[[int, Sequence[Event]], None]) -> None:
         self.store = MvccStore()
@@ -78,11 +78,11 @@ class Machine:
         }
 
     def apply(self, batch: bytes) -> list[bytes]:
-        """Execute a packed list of requests; one packed answer each, in order."""
+        """Execute a packed list of requests, and return one packed response for each."""
         return [self._answer(*request) for request in wire.unpack(batch)]
 
     def _answer(self, client: int, sequence: int, acknowledged: int, packed: bytes) -> bytes:
-        """To a request with these fields."""
+        """Execute one request, or return its recorded response if it is a retry."""
         try:
             operation = wire.unpack(packed)
             if client == NO_CLIENT:
@@ -119,7 +119,9 @@ class Machine:
         return execute(operation)
 
     def _permitted(self, operation: Sequence[Any]) -> Sequence[Any]:
-        """The operation inside an envelope, if the user named there may do it."""
+        """Unwrap an operation that names a user. Raises AuthError if the user may not execute
+        it.
+        """
         _, user, revision, inner = operation
         kind = inner[0]
         if kind == Kind.AUTH or (
@@ -190,7 +192,7 @@ class Machine:
         return self.store.revision
 
     def _auth_state(self, what: str, name: str) -> Any:
-        """Questions about users and roles; `name` where one is asked about."""
+        """Serve a query about users and roles. `name` is the user or role, where one is needed."""
         auth = self.auth
         if what == "user":
             return sorted(auth.user(name).roles)
@@ -237,7 +239,7 @@ class Machine:
         return self.read(request)
 
     def read(self, request: Range | Txn) -> Any:
-        """Answer a range, or a transaction that only reads, from the state as it is."""
+        """Execute a range or a read-only transaction on the current state."""
         if isinstance(request, Range):
             txn.check_one(request)
             return self.store.range(request)
@@ -245,14 +247,16 @@ class Machine:
         return Transaction(self.store).run(txn.plan(self.store, request, ()))
 
     def dump(self) -> list[Any]:
-        """Everything but the records: the head of a snapshot."""
+        """Return the head of a snapshot, which is the state without its records."""
         store = self.store
         parts = self.leases, self.sessions, self.auth
         dumped = [part.dump() for part in parts]
         return [store.revision, store.compacted_revision, *dumped, self.alarms.all()]
 
     def load(self, head: Sequence[Any], records: Sequence[Sequence[KeyValue]]) -> None:
-        """Become the state that `head` (see `dump`) and the records of each revision describe."""
+        """Replace the state by a snapshot: a `head` from `dump`, and the records of each
+        revision.
+        """
         revision, compacted, leases, sessions, *later = head
         self.store = MvccStore.restore(revision, compacted, records)
         live = self.store.keys.current(b"\0", ALL_FROM)

@@ -1,4 +1,4 @@
-"""The multi-version store: a global revision, ranges now or in the past, and compaction."""
+"""The multi-version store, with a global revision, current and historical reads, and compaction."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from raftstore.mvcc.key_index import KeyIndex
 from raftstore.types import Event, KeyValue, Range, RangeResult
 
 FIRST_REVISION = 1
-"""The revision of an empty store (as in etcd): the first write is revision 2."""
+"""The revision of an empty store. As in etcd, the first write gets revision 2."""
 SCAN_KEYS = 5000
 """The keys that one step of `scan` reads: a few milliseconds of work."""
 
 
 class MvccStore:
-    """Versions of keys. Written through `Transaction`; read directly."""
+    """The versions of all keys. Writes go through `Transaction`."""
 
     def __init__(self) -> None:
         self.revision = FIRST_REVISION
@@ -31,14 +31,15 @@ class MvccStore:
         return self.history.size_bytes
 
     def commit(self, records: Records) -> None:
-        """Make the records, already in the index, the next revision."""
+        """Commit records that are already in the index as the next revision."""
         self.revision += 1
         self.history.append(self.revision, records)
 
     def range(self, request: Range, *, committed: bool = False) -> RangeResult:
-        """Read now or at an earlier revision. Raises Compacted, FutureRevision.
+        """Read a range at the current or an earlier revision. Raises Compacted, FutureRevision.
 
-        `committed`: a transaction has written; a revision that is named does not have that yet.
+        `committed` means that a running transaction has written, and that a read at an explicit
+        revision must not see those writes.
         """
         self.check_readable(request.revision)
         if not request.revision or (request.revision == self.revision and not committed):
@@ -120,7 +121,7 @@ class MvccStore:
         return RangeResult(self.revision, kvs, more, count)
 
     def events(self, revision: int) -> list[Event]:
-        """What happened in `revision`, with previous versions as far as they are kept."""
+        """Return the events of a revision, with the previous versions that are still retained."""
         return [self._event(record) for record in self.history.at(revision)]
 
     def _event(self, record: KeyValue) -> Event:
@@ -128,9 +129,9 @@ class MvccStore:
         return Event("put" if record.version else "delete", record, previous)
 
     def compact(self, revision: int) -> None:
-        """Forget versions superseded at or before `revision`; later history stays whole.
+        """Discard the versions that were superseded at or before `revision`.
 
-        Costs in proportion to what was written since the last compaction.
+        The cost is proportional to the writes since the last compaction.
         """
         if revision <= self.compacted_revision:
             raise Compacted(self.compacted_revision)
@@ -146,14 +147,14 @@ class MvccStore:
             self.history.forget(self.keys.compact(key, revision))
 
     def cut(self) -> Iterator[Records]:
-        """The records of each revision, in order, as of now."""
+        """Return the current records of each revision, in order."""
         return self.history.cut()
 
     @classmethod
     def restore(
         cls, revision: int, compacted_revision: int, cut: Iterable[Sequence[KeyValue]]
     ) -> MvccStore:
-        """The store that `cut` was taken from."""
+        """Rebuild a store from the result of `cut`."""
         store = cls()
         for records in cut:
             for record in records:

@@ -1,7 +1,7 @@
-"""Transactions: compare, then execute one branch, all in one revision.
+"""Transactions evaluate their comparisons and then execute one branch, in a single revision.
 
-Everything that can be refused is refused by `plan`, before anything is changed: a transaction
-happens wholly or not at all, and the same on every member.
+`plan` raises every possible error before anything is changed, so a transaction is atomic and has
+the same effect on every member.
 """
 
 from __future__ import annotations
@@ -59,14 +59,14 @@ _TARGETS: dict[str, Callable[[KeyValue], bytes | int]] = {
 
 
 class Plan(NamedTuple):
-    """A transaction whose compares have been decided; nested ones are plans too."""
+    """A transaction whose comparisons have been evaluated. Nested transactions are plans too."""
 
     succeeded: bool
     operations: Sequence[Range | Put | Delete | Plan]
 
 
 def is_read_only(txn: Txn) -> bool:
-    """No branch writes, so it need not be replicated."""
+    """Return whether no branch writes, in which case the transaction needs no replication."""
     return all(
         isinstance(op, Range) or (isinstance(op, Txn) and is_read_only(op))
         for op in (*txn.success, *txn.failure)
@@ -74,7 +74,7 @@ def is_read_only(txn: Txn) -> bool:
 
 
 def check(txn: Txn) -> None:
-    """Refuse what is malformed whatever the store holds. Raises InvalidRequest."""
+    """Raise InvalidRequest if the transaction is malformed, regardless of the store's content."""
     if _size(txn, MAX_DEPTH) > MAX_OPERATIONS:
         raise TooManyOperations(f"more than {MAX_OPERATIONS} operations in a transaction")
     _check_nested(txn)
@@ -91,7 +91,7 @@ def _size(txn: Txn, depth: int) -> int:
 
 
 def check_one(op: Range | Put | Delete) -> None:
-    """Refuse a single operation that contradicts itself. Raises InvalidRequest."""
+    """Raise InvalidRequest if a single operation has contradictory options."""
     if not op.key:
         raise EmptyKey("key must not be empty")
     if isinstance(op, Put):
@@ -115,11 +115,11 @@ def _check_compare(compare: Compare) -> None:
 
 
 Writes = tuple[set[bytes], list[Delete]]
-"""Keys that are put, and what is deleted."""
+"""The keys that are put, and the delete operations."""
 
 
 def _check_nested(txn: Txn) -> Writes:
-    """Of a transaction only one branch runs: what both do counts, and they may do the opposite."""
+    """Check both branches, and return their combined writes. The branches may conflict."""
     for compare in txn.compare:
         _check_compare(compare)
     puts, deletes = _check_branch(txn.success)
@@ -128,7 +128,7 @@ def _check_nested(txn: Txn) -> Writes:
 
 
 def _check_branch(branch: Sequence[Op]) -> Writes:
-    """A key may change once in a revision: no two puts, and no put with a delete, of one key."""
+    """Check that a branch changes each key at most once, and return its writes."""
     owners: dict[bytes, int] = {}
     deletes: list[tuple[int, Delete]] = []
     for number, op in enumerate(branch):
@@ -152,9 +152,10 @@ def _check_branch(branch: Sequence[Op]) -> Writes:
 
 
 def _check_apart(owners: dict[bytes, int], deletes: Sequence[tuple[int, Delete]]) -> None:
-    """No operation deletes what another one, its owner, puts. In O(n log n)."""
+    """Check in O(n log n) that no operation deletes a key that another operation puts."""
     keys = sorted(owners)
-    others = [len(keys)] * len(keys)  # for each key the next one of another owner
+    # For each key, the index of the next key that another operation puts.
+    others = [len(keys)] * len(keys)
     for at in range(len(keys) - 2, -1, -1):
         same = owners[keys[at]] == owners[keys[at + 1]]
         others[at] = others[at + 1] if same else at + 1
@@ -165,7 +166,7 @@ def _check_apart(owners: dict[bytes, int], deletes: Sequence[tuple[int, Delete]]
 
 
 def _span(keys: Sequence[bytes], delete: Delete) -> tuple[int, int]:
-    """Which of the sorted keys it deletes."""
+    """Return the index range of the sorted keys that a delete covers."""
     if not delete.range_end:
         return bisect_left(keys, delete.key), bisect_right(keys, delete.key)
     last = len(keys) if delete.range_end == ALL_FROM else bisect_left(keys, delete.range_end)
@@ -173,14 +174,14 @@ def _span(keys: Sequence[bytes], delete: Delete) -> tuple[int, int]:
 
 
 def in_range(key: bytes, start: bytes, range_end: bytes) -> bool:
-    """Whether `key` is what the pair `start`, `range_end` names."""
+    """Return whether `key` lies in the range given by `start` and `range_end`."""
     if not range_end:
         return key == start
     return start <= key and (range_end == ALL_FROM or key < range_end)
 
 
 def plan(store: MvccStore, txn: Txn, leases: Collection[int]) -> Plan:
-    """Decide all compares on the state as it is. Raises what would refuse the transaction."""
+    """Evaluate all comparisons on the current state. Raises every error that the branch would."""
     succeeded = all(_holds(store, compare) for compare in txn.compare)
     operations: list[Range | Put | Delete | Plan] = []
     for op in txn.success if succeeded else txn.failure:
@@ -216,7 +217,7 @@ def _holds(store: MvccStore, compare: Compare) -> bool:
 
 
 class Transaction:
-    """Executes one plan. `events` is what happened, in the order of sub-revisions."""
+    """Executes one plan, and collects its `events` in the order of their sub-revisions."""
 
     def __init__(self, store: MvccStore) -> None:
         self._store = store
@@ -229,9 +230,9 @@ class Transaction:
         return result
 
     def run_one(self, op: Put | Delete, leases: Collection[int]) -> PutResult | DeleteResult:
-        """A single write, without the cost of a plan.
+        """Execute a single write without building a plan.
 
-        Raises InvalidRequest, LeaseNotFound, KeyNotFound.
+        Raises InvalidRequest, LeaseNotFound or KeyNotFound.
         """
         check_one(op)
         result: PutResult | DeleteResult
@@ -253,7 +254,7 @@ class Transaction:
 
     @property
     def _so_far(self) -> int:
-        """The revision in an operation's result: the transaction's once something was written."""
+        """Return the revision for an operation's result: the new one once something was written."""
         return self._revision if self.events else self._store.revision
 
     def _execute(self, op: Range | Put | Delete | Plan) -> Result:

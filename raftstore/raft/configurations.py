@@ -1,4 +1,4 @@
-"""The member configurations in a log. The newest counts once it is appended (thesis 4.1)."""
+"""The membership configurations in a log. One applies as soon as it is appended (thesis 4.1)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from raftstore.raft.consensus import Entry
 from raftstore.raft.membership import Configuration
 
 CONFIGURATION = b"\x02"
-"""First byte of an entry that holds one."""
+"""The first byte of a configuration entry."""
 
 
 class Configurations:
-    """Oldest first; the first is that of the snapshot, or the one the store began with."""
+    """The configurations, oldest first. The first is the snapshot's or the initial one."""
 
     def __init__(self, index: int, base: Configuration, entries: Iterable[Entry]) -> None:
         self._known = [(index, base)]
@@ -26,22 +26,22 @@ class Configurations:
 
     @property
     def index(self) -> int:
-        """Of the entry that made the current one."""
+        """Return the log index of the current configuration."""
         return self._known[-1][0]
 
     def as_of(self, index: int) -> Configuration:
-        """The one that counted when the entry at `index` was appended."""
+        """Return the configuration that applied when the entry at `index` was appended."""
         return next(c for i, c in reversed(self._known) if i <= index)
 
     def appended(self, index: int, command: bytes) -> bool:
-        """Whether the entry changed the configuration."""
+        """Record an appended entry, and return whether it changed the configuration."""
         if command[:1] != CONFIGURATION:
             return False
         self._known.append((index, Configuration.unpack(command[1:])))
         return True
 
     def truncated(self, index: int) -> bool:
-        """Entries from `index` on are gone; whether the configuration is an older one again."""
+        """Record a truncation from `index` on, and return whether the configuration reverted."""
         kept = [known for known in self._known if known[0] < index] or self._known[:1]
         changed = len(kept) < len(self._known)
         self._known = kept

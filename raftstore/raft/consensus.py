@@ -30,7 +30,7 @@ class SafetyViolation(BaseException):
 
 
 class Position(NamedTuple):
-    """Where a log ends; positions compare as "at least as up-to-date" does (section 5.4.1)."""
+    """The last entry of a log. Positions are ordered by how up to date they are (section 5.4.1)."""
 
     term: int
     index: int  # type: ignore[assignment]  # Raft's name; tuple.index is not used
@@ -77,15 +77,15 @@ def before_conflicting_term(log: Log, commit_index: int, index: int) -> int:
 def grants_pre_vote(
     current_term: int, term: int, own: Position, theirs: Position, leader_is_alive: bool
 ) -> bool:
-    """Whether an election for `term` could win this vote (thesis section 9.6)."""
+    """Return whether an election for `term` could win this vote (thesis section 9.6)."""
     return term > current_term and theirs >= own and not leader_is_alive
 
 
 def quorum(members: int) -> int:
-    """How many of `members` are a majority."""
+    """Return the size of a majority."""
     return members // 2 + 1
 
 
 def is_quorum(agreeing: Collection[str], members: Collection[str]) -> bool:
-    """A majority of distinct current members agrees."""
+    """Return whether a majority of the current members agrees."""
     return len(set(agreeing) & set(members)) >= quorum(len(members))

@@ -71,7 +71,7 @@ class Raft(FlowControl):
 
     @property
     def known_commit_index(self) -> int:
-        """The highest commit index that this member has heard of."""
+        """Return the highest commit index that this member has learned of."""
         return max(self.commit_index, self._leader_commit_index)
 
     @property

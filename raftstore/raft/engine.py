@@ -116,7 +116,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
 
     @property
     def leader(self) -> str | None:
-        """The leader of `term`, if this member knows it."""
+        """Return the leader of the current term, if this member knows it."""
         node = self._SyncObj__raftLeader
         return None if node is None else str(node.id)
 

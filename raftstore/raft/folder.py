@@ -1,8 +1,8 @@
-"""What a member's folder begins with: who it is, and the configuration that it was founded with.
+"""Initializes a member's data directory with its identity and its founding configuration.
 
-A founder's folder begins with a snapshot at entry 1 that every founder makes alike. Who joins
-later begins with nothing but its identity, at entry 0: so its log fits nobody's, and whoever leads
-sends a snapshot first, which tells it the configuration.
+A founding member starts with a snapshot at index 1, which is identical on all founders. A member
+that joins later starts at index 0 with only its identity. Its log then matches no other, so the
+leader first sends it a snapshot, which contains the configuration.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ JOINED = Position(0, 0)
 
 
 class Identity(NamedTuple):
-    """Whose folder it is. `incarnation`: drawn when the folder was made."""
+    """The owner of a data directory. `incarnation` is random, and is chosen with the directory."""
 
     cluster: int
     member: int
@@ -36,16 +36,17 @@ class Identity(NamedTuple):
 
     @property
     def key(self) -> str:
-        """The member's id as configurations have it."""
+        """Return the member's ID in the form that configurations use."""
         return identity.format_id(self.member)
 
 
 @dataclass(frozen=True)
 class BootstrapConfig:
-    """What the config says of a new member. It counts only while the member's folder is empty.
+    """The configuration of a new member, which applies only while its directory is empty.
 
-    `founders`: name -> peer addresses. `joins`: the store exists already, and its members will say
-    who this one is. `assigned`: (cluster, member) that a folder of another member makes way for.
+    `founders` maps names to peer addresses. With `joins`, the store already exists and its members
+    assign this member's ID. With `assigned`, a pair (cluster, member), the directory of any other
+    member is set aside.
     """
 
     name: str
@@ -61,12 +62,12 @@ class BootstrapConfig:
         }
 
     def identity(self, name: str, incarnation: int) -> Identity:
-        """Of a founder."""
+        """Return the identity of a founding member."""
         ids = self._founder_ids()
         return Identity(identity.cluster_id(ids.values()), ids[name], incarnation)
 
     def configuration(self) -> Configuration:
-        """The founders, who are known by name from the start."""
+        """Return the initial configuration, which has the founders with their names."""
         ids = self._founder_ids()
         return Configuration.of(
             {identity.format_id(ids[n]): Peer(tuple(a), n) for n, a in self.founders.items()}
@@ -74,7 +75,7 @@ class BootstrapConfig:
 
 
 def read(disk: Disk, folder: str) -> Identity | None:
-    """None: nobody's yet. Raises CorruptLog."""
+    """Return a directory's identity, or None if it has none yet. Raises CorruptLog."""
     path = f"{folder}/{_FILE}"
     if not disk.exists(path):
         return None
@@ -87,11 +88,11 @@ def read(disk: Disk, folder: str) -> Identity | None:
             raise ValueError("checksum")
         return Identity(*msgpack.unpackb(fields))
     except (ValueError, TypeError, msgpack.exceptions.UnpackException) as error:
-        raise CorruptLog(f"{path}: damaged, so whose folder this is cannot be told") from error
+        raise CorruptLog(f"{path}: damaged, so the directory's owner is unknown") from error
 
 
 def write(disk: Disk, folder: str, found: Identity) -> None:
-    """Durable when it returns."""
+    """Write a directory's identity durably."""
     fields = msgpack.packb(list(found))
     file = disk.open(f"{folder}/{_TEMPORARY}", create=True)
     file.truncate(0)
@@ -105,9 +106,10 @@ def write(disk: Disk, folder: str, found: Identity) -> None:
 def begin(
     disk: Disk, folder: str, bootstrap: BootstrapConfig, head: Any, incarnation: int
 ) -> Identity | None:
-    """Whose folder it is from now on; None: the store's members have to say. Raises CorruptLog.
+    """Open or initialize a directory, and return its identity. Raises CorruptLog.
 
-    `head`: of a snapshot of the empty state. `incarnation`: for a folder that begins now.
+    None means that the store's members must assign the identity. `head` is the snapshot head of the
+    empty state, and `incarnation` is used if the directory is new.
     """
     disk.make_folder(f"{folder}/{_WAL}")
     disk.sync_folder(folder)
@@ -123,7 +125,7 @@ def begin(
 def _found(
     disk: Disk, folder: str, bootstrap: BootstrapConfig, head: Any, incarnation: int
 ) -> Identity:
-    """The identity is written last: without it the folder has not begun."""
+    """Initialize a founder's directory. The identity is written last, and marks it as complete."""
     if bootstrap.name not in bootstrap.founders:
         founders = ", ".join(bootstrap.founders) or "none"
         raise ValueError(
@@ -157,7 +159,7 @@ def _assign(disk: Disk, folder: str, cluster: int, member: int, incarnation: int
 
 
 def set_aside(disk: Disk, folder: str, label: str) -> str | None:
-    """Move what a folder holds to one beside it, the identity last; its path, if it held any."""
+    """Move a directory's content to a sibling, the identity last. Return its path, if any."""
     aside = f"{folder}.replaced-{label}"
     moved = False
     for part in (f"/{_WAL}", ""):

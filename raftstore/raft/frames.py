@@ -1,10 +1,11 @@
-"""Frames of the write-ahead log, and how to tell a torn write from damage.
+"""The frames of the write-ahead log, and the distinction between a torn write and corruption.
 
-A frame is a header (its own checksum last), a payload and an end mark. A write that the power cut
-short leaves whole sectors as they were, and behind what was ever written a segment is zeros. So a
-frame that lacks sectors has a sector of zeros in it, and a frame that was written never has: the
-end mark is not zero, and a payload with a long run of zeros is masked. That tells a torn write
-from damage (the rule is that of etcd's `wal/decoder.go`, `isTornEntry`, with exact bounds).
+A frame is a header that ends in its own checksum, a payload and an end mark. A write that a power
+loss interrupts leaves whole sectors unchanged, and the unwritten part of a segment is zeros. A torn
+frame therefore contains a sector of zeros. A complete frame never does, because the end mark is not
+zero and a payload with a long run of zeros is masked.
+
+This is the rule of `isTornEntry` in etcd's `wal/decoder.go`, with exact bounds.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import msgpack
 
 MAX_FRAME_BYTES = 1 << 30
 SECTOR_BYTES = 512
-"""What a disk writes wholly or not at all; larger sectors are multiples of it."""
+"""The unit that a disk writes atomically. Larger sectors are multiples of this size."""
 _PLAIN, _MASKED = b"RKw2", b"RKm2"
 _HEADER = struct.Struct("<4sIIQ")  # magic, payload bytes, crc32 of the payload, number
 _HEADER_CRC = struct.Struct("<I")
@@ -28,7 +29,7 @@ _HEADER_BYTES = _HEADER.size + _HEADER_CRC.size
 _END = b"\xa5end"
 OVERHEAD_BYTES = _HEADER_BYTES + len(_END)
 _ZEROS = bytes(SECTOR_BYTES // 2)
-"""With runs shorter than this, one flipped bit cannot make a sector of zeros."""
+"""If runs of zeros are shorter than this, one flipped bit cannot create a sector of zeros."""
 
 
 class Frame(NamedTuple):
@@ -53,7 +54,7 @@ def encode(number: int, payload: bytes) -> bytes:
 
 
 def decode_all(data: bytes) -> Iterator[Frame]:
-    """Valid frames from the start on."""
+    """Yield the consecutive valid frames at the start of `data`."""
     offset = 0
     while (frame := _frame_at(data, offset)) is not None:
         yield frame
@@ -61,9 +62,9 @@ def decode_all(data: bytes) -> Iterator[Frame]:
 
 
 def is_torn(data: bytes, offset: int) -> bool:
-    """Whether what is at `offset`, not a valid frame, was being written when the power went.
+    """Return whether the invalid frame at `offset` was being written during a power loss.
 
-    `data` is the whole segment. False: it was durable once, and has been damaged since.
+    `data` is the whole segment. False means that the frame was durable and was damaged later.
     """
     head = _head_at(data, offset)
     if _valid_frame_follows(data, offset, head):
@@ -76,7 +77,7 @@ def is_torn(data: bytes, offset: int) -> bool:
 
 
 def _lacks_sector(data: bytes, start: int, end: int) -> bool:
-    """A part of `[start, end)` that lies in one sector is zeros, or behind the end of the file."""
+    """Return whether the part of `[start, end)` in some sector is all zeros or beyond the file."""
     borders = [start, *range(start - start % SECTOR_BYTES + SECTOR_BYTES, end, SECTOR_BYTES), end]
     return not all(any(data[a:b]) for a, b in pairwise(borders))
 
@@ -120,7 +121,7 @@ def _frame_at(data: bytes, offset: int) -> Frame | None:
 
 
 def _mask(number: int, payload: bytes) -> bytes:
-    """Combine with bytes that have no long runs; its own inverse."""
+    """XOR the payload with a pattern without long runs. The function is its own inverse."""
     pattern = hashlib.blake2b(struct.pack("<Q", number)).digest()
     size = len(payload)
     mask = (pattern * (size // len(pattern) + 1))[:size]

@@ -1,4 +1,4 @@
-"""Finds out the member's id: from its folder, its config, or the members of the store it joins."""
+"""Determines a member's ID from its directory, its config, or the members of the store it joins."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _logger = logging.getLogger(__name__)
 
 
 class IdentityDiscovery:
-    """Sets the identity of a transport. `head`: of a snapshot of the empty state."""
+    """Sets the identity of a transport. `head` is the snapshot head of the empty state."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class IdentityDiscovery:
         self._failure: OSError | None = None
 
     def open(self) -> None:
-        """Look into the folder, or found the store. Raises CorruptLog, OSError."""
+        """Read the identity from the directory, or found the store. Raises CorruptLog, OSError."""
         found = folder.begin(
             self._seams.disk, self._path, self._bootstrap, self._head, self._incarnation
         )
@@ -42,7 +42,7 @@ class IdentityDiscovery:
             self._identify(found)
 
     async def wait(self) -> Identity:
-        """Until a member of the store dials this one and calls it by its id. Raises OSError."""
+        """Wait until a member of the store connects and names this member's ID. Raises OSError."""
         while self._transport.identity is None:
             _logger.warning(
                 "%s waits for the store's members to call it: has it been added to them?",
@@ -59,7 +59,7 @@ class IdentityDiscovery:
         return self._transport.identity
 
     def adopt(self, cluster: int, member: int) -> None:
-        """A member of `cluster` calls this one `member`. `wait` raises the disk's errors."""
+        """Save the ID that a member of `cluster` has assigned. `wait` raises any disk error."""
         adopted = Identity(cluster, member, self._incarnation)
         try:
             folder.write(self._seams.disk, self._path, adopted)

@@ -1,4 +1,4 @@
-"""Streams snapshots to followers that lag behind the log, in checked chunks."""
+"""Streams snapshots, in checksummed chunks, to followers that have fallen behind the log."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RESEND_S = 2.0
 
 
 class SnapshotSender:
-    """The leader's side: sends from an open file, so a newer snapshot does not disturb it."""
+    """The leader's side. It reads from an open file, so a newer snapshot does not affect it."""
 
     def __init__(self, disk: Disk, path: str, position: Position, chunk_bytes: int) -> None:
         self.position, self._chunk_bytes = position, chunk_bytes
@@ -23,7 +23,7 @@ class SnapshotSender:
         self._sent_s = float("-inf")
 
     def next_message(self, term: int, now_s: float) -> dict[str, Any] | None:
-        """The next chunk, unless one was sent lately and not answered yet."""
+        """Return the next chunk, or None while a recently sent chunk is unacknowledged."""
         if now_s - self._sent_s < RESEND_S:
             return None
         self._sent_s = now_s
@@ -37,7 +37,7 @@ class SnapshotSender:
         }
 
     def answered(self, received_bytes: int) -> None:
-        """The follower has this much; go on from there."""
+        """Continue at the offset that the follower has acknowledged."""
         self._offset = min(received_bytes, self._size)
         self._sent_s = float("-inf")
 
@@ -53,9 +53,9 @@ class SnapshotReceiver:
         self._incoming: IncomingSnapshot | None = None
 
     def add(self, message: dict[str, Any]) -> Snapshot | None:
-        """The whole snapshot, durable and verified, once its last chunk came.
+        """Add a chunk. After the last one, return the verified and durable snapshot.
 
-        Raises CorruptSnapshot; then nothing is kept and the next chunk has to be the first.
+        Raises CorruptSnapshot, after which the transfer must restart at the first chunk.
         """
         incoming = self._for(Position(*message["position"]))
         incoming.add(message["offset"], message["data"])

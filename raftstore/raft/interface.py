@@ -13,13 +13,13 @@ Message = dict[str, Any]
 
 
 class Outcome(Enum):
-    """What became of a proposal."""
+    """The outcome of a proposal."""
 
     APPLIED = "applied"
     REFUSED = "refused"
-    """It will never be applied."""
+    """The proposal will never be applied."""
     UNKNOWN = "unknown"
-    """It may or may not be applied: this member no longer leads, or stops."""
+    """The proposal may still be applied, but this member has lost its leadership or stops."""
 
 
 Callback = Callable[[Outcome, Any], None]
@@ -27,17 +27,17 @@ Callback = Callable[[Outcome, Any], None]
 
 @dataclass(frozen=True)
 class Timing:
-    """Seconds. An election starts after a random time in `election_timeout_s`."""
+    """Raft's timers in seconds. The election timeout is random within `election_timeout_s`."""
 
     election_timeout_s: tuple[float, float] = (0.8, 1.6)
     heartbeat_s: float = 0.1
 
 
 class RaftDriver(Protocol):
-    """Does the I/O for the consensus core: links, disk, state machine. `node.RaftNode` is one."""
+    """Performs the consensus core's I/O on links, disk and state machine: see `RaftNode`."""
 
     def post(self, peer: str, message: Message) -> bool:
-        """Send now if the link has room; whether it did."""
+        """Send a message if the link has room, and return whether it was sent."""
         ...
 
     def apply(self, index: int, command: bytes) -> Any: ...
@@ -49,9 +49,9 @@ class RaftDriver(Protocol):
     def send_snapshot(self, peer: str) -> None: ...
 
     def configuration_changed(self) -> None:
-        """Other members count from now on (which may be undone: it is not committed)."""
+        """Called when a new configuration applies. It is not committed yet, and may be reverted."""
         ...
 
     def configuration_applied(self, configuration: Configuration) -> None:
-        """This configuration is committed."""
+        """Called when a configuration is committed."""
         ...

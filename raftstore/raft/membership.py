@@ -1,7 +1,7 @@
-"""Who takes part: configurations and which changes of them are safe (thesis chapter 4). Pure.
+"""Membership configurations, and the rules for changing them safely (thesis chapter 4). Pure.
 
-Members are known by id: a text that stays with one folder for ever. Names, addresses and URLs may
-change, and a member that was removed never comes back under its id.
+A member's ID belongs to one data directory permanently. Names, addresses and URLs may change, and a
+removed member never returns under its ID.
 """
 
 from __future__ import annotations
@@ -26,30 +26,30 @@ from raftstore.raft import consensus
 
 MAX_LEARNERS = 1
 MAX_REMOVED = 1000
-"""Ids of the members removed last; older ones are refused all the same, only without a reason."""
+"""How many removed IDs are remembered. Older ones are still refused, but without a reason."""
 
 
 class MemberRemoved(Exception):
-    """This member does not belong to the store any more: its folder is of no use to it."""
+    """This member was removed from the store, so its data directory can no longer be used."""
 
 
 class FolderLost(Exception):
-    """The others know this member with another folder: what it promised there is forgotten."""
+    """The other members know this member with another directory, so its votes and log are lost."""
 
 
 @dataclass(frozen=True)
 class Peer:
-    """One member as the others know it; `name` is empty until it has started once."""
+    """A member as the other members know it. `name` is empty until its first start."""
 
     peer_addresses: tuple[str, ...]
     name: str = ""
     client_addresses: tuple[str, ...] = ()
     client_urls: tuple[str, ...] = ()
-    """Where it serves etcd's protocol, if it does."""
+    """The URLs at which the member serves etcd's protocol, if any."""
     incarnation: int = 0
-    """Of its folder: another one means that the folder was lost. 0: not known yet."""
+    """The incarnation of the member's directory; 0 if unknown. A change means that it was lost."""
     joining: bool = False
-    """It was added as a voter, and votes as soon as it has caught up."""
+    """Whether the member was added as a voter, and is a learner until it has caught up."""
 
     @property
     def is_started(self) -> bool:
@@ -67,10 +67,10 @@ class Peer:
 
 @dataclass(frozen=True)
 class Configuration:
-    """Members by id. Voters make quorums; learners get the log and nothing else.
+    """The members by ID. Voters form quorums, and learners only receive the log.
 
-    Who is added as a voter is a learner until it has caught up: so a member that never starts, or
-    is slow to, takes nothing from the majority (the catch-up phase of thesis 4.2.1).
+    A member that is added as a voter is a learner until it has caught up. A member that starts late
+    or never therefore does not weaken the quorum (the catch-up phase of thesis 4.2.1).
     """
 
     voters: Mapping[str, Peer]
@@ -99,7 +99,7 @@ class Configuration:
         return {**self.voters, **self.learners}
 
     def name_of(self, member: str) -> str:
-        """For people: its name, or its id until it has one."""
+        """Return a member's name for messages, or its ID if it has no name yet."""
         peer = self.members.get(member)
         return peer.name if peer is not None and peer.name else member
 
@@ -107,11 +107,11 @@ class Configuration:
 
     @property
     def joining(self) -> list[str]:
-        """Voters to be."""
+        """Return the learners that become voters once they have caught up."""
         return [member for member, peer in self.learners.items() if peer.joining]
 
     def adding(self, member: str, peer: Peer, *, learner: bool = True) -> Configuration:
-        """Raises MemberExists, PeerAddressExists, TooManyLearners."""
+        """Add a member. Raises MemberExists, PeerAddressExists or TooManyLearners."""
         if member in self.members or member in self.removed:
             raise MemberExists(f"a member with the id {member} is or was there")
         self._check_addresses(member, peer.peer_addresses)
@@ -121,20 +121,20 @@ class Configuration:
         return replace(self, learners={**self.learners, member: added})
 
     def promoting(self, member: str) -> Configuration:
-        """With a learner as voter. Raises MemberNotFound, MemberNotLearner."""
+        """Promote a learner. Raises MemberNotFound or MemberNotLearner."""
         self._check_known(member)
         if member in self.voters or member in self.joining:
             raise MemberNotLearner(f"{self.name_of(member)} is a voter already")
         return self.admitting(member)
 
     def admitting(self, member: str) -> Configuration:
-        """With a learner, or a voter to be, as voter."""
+        """Turn a learner or a joining member into a voter."""
         voter = replace(self.learners[member], joining=False)
         voters = dict(sorted({**self.voters, member: voter}.items()))
         return replace(self, voters=voters, learners=_without(self.learners, member))
 
     def removing(self, member: str) -> Configuration:
-        """Raises MemberNotFound, and NotEnoughStarted for the last voter."""
+        """Remove a member. Raises MemberNotFound, or NotEnoughStarted for the last voter."""
         self._check_known(member)
         if [*self.voters] == [member]:
             raise NotEnoughStarted("the last member that votes cannot be removed")
@@ -144,14 +144,14 @@ class Configuration:
         )
 
     def moving(self, member: str, peer_addresses: Sequence[str]) -> Configuration:
-        """With other addresses for a member. Raises MemberNotFound, PeerAddressExists."""
+        """Change a member's peer addresses. Raises MemberNotFound or PeerAddressExists."""
         self._check_known(member)
         self._check_addresses(member, peer_addresses)
         moved = replace(self.members[member], peer_addresses=tuple(peer_addresses))
         return self._with(member, moved)
 
     def publishing(self, told: Mapping[str, Peer]) -> Configuration:
-        """With the names and client addresses that members sent; peer addresses stay."""
+        """Adopt the names and client addresses that members announced, but not peer addresses."""
         after = self
         for member, peer in told.items():
             known = self.members.get(member)
@@ -184,11 +184,11 @@ def check_change(
     matches: Mapping[str, int],
     commit_index: int,
 ) -> None:
-    """Refuse what could cost the store its majority, as etcd does (`strict-reconfig-check`).
+    """Reject a change that could break the quorum, like etcd's `strict-reconfig-check`.
 
-    `alive`: who answered lately; `matches`: what is known of the others' logs. Members are added
-    only where all that vote are alive, and a second voter to a store of one in any case. Raises
-    UnhealthyCluster, NotEnoughStarted, LearnerNotReady.
+    `alive` are the members that responded recently, and `matches` are their replicated indexes. A
+    member can be added only if all voters are alive, except for the second voter of a one-member
+    store. Raises UnhealthyCluster, NotEnoughStarted or LearnerNotReady.
     """
     for member in set(after.voters) - set(before.voters):
         _check_ready(after.name_of(member), matches.get(member, 0), commit_index)
@@ -206,7 +206,7 @@ def _check_addition(before: Configuration, alive: Collection[str], *, voter: boo
         raise NotEnoughStarted(f"only {started} of the {len(voting)} voters have started")
     silent = [before.name_of(member) for member in voting if member not in alive]
     if silent:
-        raise UnhealthyCluster(f"{', '.join(silent)} does not answer: start or remove it first")
+        raise UnhealthyCluster(f"{', '.join(silent)} does not respond: start or remove it first")
 
 
 def _check_quorum(after: Configuration, alive: Collection[str]) -> None:
@@ -216,12 +216,12 @@ def _check_quorum(after: Configuration, alive: Collection[str]) -> None:
     if not consensus.is_quorum(alive, [*after.voters]):
         raise UnhealthyCluster(
             f"only {len(set(alive) & set(after.voters))} of the {len(after.voters)} members that "
-            "would vote answer: start the others first"
+            "would vote respond: start the others first"
         )
 
 
 def _check_ready(name: str, match_index: int, commit_index: int) -> None:
-    """A learner may vote once it has nine tenths of what is committed, as in etcd."""
+    """Raise LearnerNotReady unless a learner has 90 % of the committed entries, as in etcd."""
     if match_index * 10 < commit_index * 9:
         raise LearnerNotReady(f"{name} has {match_index} of {commit_index} entries")
 

@@ -1,4 +1,4 @@
-"""Changes the members of a store one at a time, and keeps the links to them."""
+"""Applies membership changes one at a time, and maintains the links to the members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _logger = logging.getLogger(__name__)
 
 
 class MembershipManager:
-    """`turn` is called after each tick; the rest notes what is to be done then."""
+    """`turn` does the work after each tick. The other methods only record what is due."""
 
     def __init__(self, transport: PeerTransport, key: str) -> None:
         self._transport, self._key = transport, key
@@ -34,34 +34,34 @@ class MembershipManager:
         self._relink = True
         self._joining: list[str] = []
         self.is_removed = False
-        """That this member was removed is committed."""
+        """Whether this member's removal is committed."""
 
     def change(self, change: Change, callback: Callback) -> None:
-        """When those before it are done. The callback gets the error that refuses it, if any.
+        """Queue a change. If it is rejected, the callback receives the error.
 
-        Raises Unavailable if too many wait.
+        Raises Unavailable if too many changes are queued.
         """
         if len(self._waiting) >= MAX_WAITING:
             raise Unavailable("too many changes of the members are under way")
         self._waiting.append((change, callback))
 
     def abandon(self) -> None:
-        """This member does not lead: none of the changes that wait happened."""
+        """Reject all queued changes, because this member is not the leader."""
         waiting, self._waiting = self._waiting, deque()
         for _, callback in waiting:
             callback(Outcome.REFUSED, None)
 
     def changed(self) -> None:
-        """Other members count from now on."""
+        """Record that a new configuration applies."""
         self._relink = True
 
     def applied(self, configuration: Configuration) -> None:
-        """A configuration is committed."""
+        """Record that a configuration is committed."""
         self.is_removed = self._key in configuration.removed
         self._relink = self._unpublished = True
 
     def introduced(self) -> None:
-        """A member has introduced itself, or there is a new leader."""
+        """Record that a member has introduced itself, or that there is a new leader."""
         self._unpublished = True
 
     def turn(self, raft: Raft) -> None:
@@ -87,10 +87,10 @@ class MembershipManager:
             try:
                 raft.change_members(lambda _: published, lambda outcome, result: None)
             except StoreError as error:
-                _logger.warning("what members tell of themselves has to wait: %s", error)
+                _logger.warning("postponing the update of members' names and addresses: %s", error)
 
     def _admit(self, raft: Raft) -> None:
-        """Have those vote that were added as voters, once they have caught up."""
+        """Promote a member that was added as a voter, once it has caught up."""
         started = (key for key in self._joining if key in self._transport.known)
         key = next(started, None)
         if key is not None:

@@ -1,8 +1,8 @@
-"""Drives one member's replication: consensus, log, snapshots and links, by events.
+"""Drives one member's replication: consensus, log, snapshots and links.
 
-Each turn of the loop delivers what came, ticks, makes the log durable with one sync, and only
-then releases the acknowledgements and votes that depend on it (group commit). A leader sends new
-entries before its own sync, so that all disks write at the same time.
+Each event loop iteration delivers the received messages, ticks, and makes the log durable with one
+sync. Only then does it send the acknowledgements and votes that depend on the log (group commit). A
+leader sends new entries before its own sync, so that all disks write concurrently.
 """
 
 from __future__ import annotations
@@ -38,24 +38,23 @@ _logger = logging.getLogger(__name__)
 
 
 class StateMachine(Protocol):
-    """What is replicated."""
+    """The replicated state machine."""
 
     def apply(self, index: int, command: bytes) -> Any: ...
 
     def cut(self) -> tuple[Any, Iterable[Any]]:
-        """Head and chunks of the state as of this call; iterated while the state moves on."""
+        """Return the head and chunks of the current state. Later changes must not affect them."""
         ...
 
     def restore(self, head: Any, chunks: Iterable[Any]) -> None: ...
 
 
 REPLACE = "Nothing was changed. Next step: raykube store replace-member"
-"""The hint for a member whose folder is damaged or lost. The member's name follows."""
+"""The hint for a member whose directory is damaged or lost. The member's name is appended."""
 
 
 class RaftNode:
-    """Replicates commands. `me`: what the others are told of this member; `listen`: the
-    address at which they reach it."""
+    """Replicates commands. `me` is announced to the peers, which connect to `listen`."""
 
     def __init__(
         self,
@@ -96,9 +95,9 @@ class RaftNode:
         self._timer_due_s = float("inf")
 
     async def start(self, seams: Seams) -> None:
-        """Recover what is on disk, then take part; one that joins waits to be told who it is.
+        """Recover from the disk and join the consensus. A joining member first waits for its ID.
 
-        Raises CorruptLog, CorruptSnapshot, MemberRemoved, OSError.
+        Raises CorruptLog, CorruptSnapshot, MemberRemoved or OSError.
         """
         self._seams = seams
         self._loop = asyncio.get_running_loop()
@@ -124,7 +123,7 @@ class RaftNode:
         self.kick()
 
     def _recover(self, key: str) -> None:
-        """Raises CorruptLog, CorruptSnapshot, MemberRemoved."""
+        """Load the snapshot and the log. Raises CorruptLog, CorruptSnapshot or MemberRemoved."""
         self._receiver = SnapshotReceiver(self._seams.disk, self._folder)
         position, configuration = self._load_snapshot()
         self.wal = Wal.open(self._seams.disk, f"{self._folder}/wal", self._policy.segment_bytes)
@@ -148,9 +147,9 @@ class RaftNode:
             raise MemberRemoved(f"{self._name} was removed from the store")
 
     async def hand_over(self) -> None:
-        """Before a stop: have another member lead, so that nobody waits for an election.
+        """Transfer the leadership before a stop, so that clients need not wait for an election.
 
-        Bounded by an election timeout; without a follower that answers nothing is done.
+        This takes at most one election timeout, and does nothing if no follower responds.
         """
         successor = self.raft.best_successor() if self._running else None
         if successor is None:
@@ -184,7 +183,7 @@ class RaftNode:
         self.wal.close()
 
     def _fail_pending(self) -> None:
-        """Consistent reads and changes of members that wait for a majority's answer."""
+        """Fail the linearizable reads and membership changes that wait for a quorum."""
         self._read_index.abandon()
         self._membership.abandon()
 
@@ -196,9 +195,9 @@ class RaftNode:
         self.kick()
 
     def read_barrier(self, done: Callable[[bool], None]) -> None:
-        """`done(True)` once the state holds all that was committed when this was called.
+        """Call `done(True)` once all entries that are committed now have been applied.
 
-        `done(False)`: this member does not lead (any more).
+        Calls `done(False)` if this member is not, or is no longer, the leader.
         """
         if not self.raft.is_leader:
             done(False)
@@ -207,10 +206,9 @@ class RaftNode:
         self.kick()
 
     def change_members(self, change: Change, callback: Callback) -> None:
-        """Change the configuration, after the changes that were asked for before.
+        """Queue a configuration change. Raises Unavailable if too many are queued.
 
-        The callback hears the outcome, and the error if the change itself is refused. Raises
-        Unavailable if too many wait.
+        The callback receives the outcome, and the error if the change itself is rejected.
         """
         if not self.raft.is_leader:
             callback(Outcome.REFUSED, None)
@@ -219,12 +217,12 @@ class RaftNode:
         self.kick()
 
     def move_leader(self, target: str, done: Callable[[bool], None]) -> None:
-        """`done(True)` once `target` leads, `done(False)` if that failed (see `Raft`)."""
+        """Transfer the leadership to `target`, and call `done` with the success."""
         self.raft.transfer_leadership(target, done)
         self.kick()
 
     def kick(self) -> None:
-        """Have a turn soon; any number of calls make one."""
+        """Schedule a turn. Several calls before it runs have the effect of one."""
         if self._running and not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._turn)
@@ -266,7 +264,7 @@ class RaftNode:
             self.transport.send(peer, message)
 
     def _arm_timer(self) -> None:
-        """One timer; when it fires early because the deadline moved, it is just set again."""
+        """Set the single timer. If it fires before a moved deadline, it is set again."""
         due_s = self.raft.due_s()
         if self._timer is not None and self._timer_due_s <= due_s:
             return
@@ -285,7 +283,7 @@ class RaftNode:
             self._arm_timer()
 
     def _fail(self, error: BaseException) -> None:
-        """The disk cannot be trusted any more: stop, and answer nobody."""
+        """Stop without sending further responses, because the disk can no longer be trusted."""
         _logger.critical("%s stops: %s", self._name, error)
         self._running = False
         if self._timer is not None:
@@ -385,7 +383,9 @@ class RaftNode:
             self.kick()
 
     def _refused(self, refusal: Exception) -> None:
-        """The others do not want this member any more."""
+        """Stop, because the other members reject this member as removed or as having lost its
+        data.
+        """
         if not self._running:
             return
         if isinstance(refusal, FolderLost):
@@ -411,7 +411,9 @@ class RaftNode:
         return Configuration.unpack(packed)
 
     def _join(self, position: Position) -> None:
-        """Make the log continue the snapshot; refuse if entries between them are missing."""
+        """Align the log with the snapshot. Raises CorruptLog if entries between them are
+        missing.
+        """
         wal = self.wal
         first = wal.first_index if wal.entries else position.index
         if first > position.index:

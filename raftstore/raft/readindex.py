@@ -1,4 +1,4 @@
-"""ReadIndex: the leader proves that it still leads, once for all reads that wait (thesis 6.4)."""
+"""ReadIndex: the leader confirms its leadership once for all waiting reads (thesis 6.4)."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from raftstore.raft import consensus
 
 
 class ReadIndex:
-    """One round at a time; reads that come meanwhile share the next. Pure bookkeeping.
+    """Tracks one confirmation round at a time. Reads that arrive meanwhile share the next. Pure.
 
-    `begin(round)` asks the others; each `answered` counts one. A finished round passes the commit
-    index that was current when it began to all its reads.
+    `begin(round)` sends the round to the followers, and `answered` counts each response. A
+    confirmed round passes the commit index from its start to all its reads.
     """
 
     def __init__(self, name: str, voters: Collection[str], begin: Callable[[int], None]) -> None:
@@ -23,11 +23,11 @@ class ReadIndex:
         self._answers: set[str] = set()
 
     def add(self, done: Callable[[int | None], None]) -> None:
-        """`done(index)`: read once that is applied; `done(None)`: leadership was lost."""
+        """Queue a read. `done` gets the index to wait for, or None if the leadership is lost."""
         self._next.append(done)
 
     def start(self, commit_index: int) -> None:
-        """Begin a round if reads wait and none is running."""
+        """Begin a round if reads are waiting and no round is running."""
         if self._running or not self._next:
             return
         self._running, self._next = self._next, []
@@ -37,7 +37,7 @@ class ReadIndex:
         self._finish_if_confirmed()
 
     def follow(self, voters: Collection[str]) -> None:
-        """The voters are others now: those that have answered may be enough."""
+        """Change the set of voters. The responses so far may then form a quorum."""
         self.voters = voters
         if self._running:
             self._finish_if_confirmed()
@@ -48,12 +48,12 @@ class ReadIndex:
             self._finish_if_confirmed()
 
     def repeat(self) -> None:
-        """Ask again: a question may have been lost with its link."""
+        """Send the running round again, since a message may have been lost with its link."""
         if self._running:
             self._begin(self._round)
 
     def abandon(self) -> None:
-        """Leadership was lost."""
+        """Fail all reads, because the leadership was lost."""
         failed = [*self._running, *self._next]
         self._running, self._next = [], []
         for done in failed:

@@ -1,7 +1,8 @@
-"""Snapshots: checked frames in a file that appears whole or not at all.
+"""Snapshot files, which consist of checksummed frames and are created atomically.
 
-Write new, sync, rename, sync the folder; only then may the log be shortened. The first frame
-names the log position, the last one counts the frames, so a cut-off file is noticed.
+The order is write, sync, rename, and sync the directory. Only then may the log be shortened. The
+first frame has the log position, and the last frame counts the frames, so that truncation is
+detected.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ _FORMAT = 2
 
 
 class CorruptSnapshot(Exception):
-    """A snapshot is not what was written; the message says where."""
+    """A snapshot is damaged. The message names the location."""
 
 
 class Snapshot(NamedTuple):
-    """The state after the entry at `position`: a head and chunks, whatever they mean."""
+    """The state after the entry at `position`, as an opaque head and opaque chunks."""
 
     position: Position
     head: Any
@@ -36,7 +37,7 @@ class Snapshot(NamedTuple):
 
 
 class SnapshotWriter:
-    """Writes one snapshot, piece by piece, so that its owner can do other things in between."""
+    """Writes one snapshot incrementally, so that the caller can do other work in between."""
 
     def __init__(self, disk: Disk, folder: str, position: Position, head: Any) -> None:
         self._disk, self._folder, self._position = disk, folder, position
@@ -58,11 +59,11 @@ class SnapshotWriter:
         return self._offset
 
     def sync(self) -> None:
-        """Spread the cost of the last sync."""
+        """Sync what was written so far, so that the final sync is short."""
         self._file.sync()
 
     def finish(self) -> None:
-        """Make it the snapshot to start from, durably; remove older ones."""
+        """Make this the current snapshot, durably, and remove older snapshots."""
         self.add(["end", self._frames])
         self._file.sync()
         self._file.close()
@@ -73,7 +74,7 @@ class SnapshotWriter:
 
 
 def publish(disk: Disk, folder: str, path: str, position: Position) -> None:
-    """Give a durable, verified file its final name; then drop what it supersedes."""
+    """Give a durable, verified file its final name, and remove older snapshots."""
     target = _name(position.index)
     disk.rename(path, f"{folder}/{target}")
     disk.sync_folder(folder)
@@ -83,19 +84,19 @@ def publish(disk: Disk, folder: str, path: str, position: Position) -> None:
 
 
 def newest(disk: Disk, folder: str) -> str | None:
-    """Path of the newest snapshot, if there is one."""
+    """Return the path of the newest snapshot, or None."""
     names = _names(disk, folder)
     return f"{folder}/{names[-1]}" if names else None
 
 
 def newest_index(disk: Disk, folder: str) -> int:
-    """The log index of the newest snapshot, or 0."""
+    """Return the log index of the newest snapshot, or 0."""
     names = _names(disk, folder)
     return int(names[-1].removesuffix(_SUFFIX)) if names else 0
 
 
 def position(disk: Disk, path: str) -> Position:
-    """Where a snapshot ends, from its first frame. Raises CorruptSnapshot."""
+    """Read a snapshot's log position from its first frame. Raises CorruptSnapshot."""
     file = disk.open(path)
     try:
         _, term, index, _ = next(_frames(file, path))
@@ -105,7 +106,7 @@ def position(disk: Disk, path: str) -> Position:
 
 
 def load(disk: Disk, path: str) -> Snapshot:
-    """Read and verify all of it. Raises CorruptSnapshot."""
+    """Read and verify a whole snapshot. Raises CorruptSnapshot."""
     file = disk.open(path)
     try:
         frames = list(_frames(file, path))
@@ -128,13 +129,13 @@ class IncomingSnapshot:
         self.received_bytes = 0
 
     def add(self, offset: int, data: bytes) -> None:
-        """A chunk that is repeated or ahead changes nothing; `received_bytes` tells the sender."""
+        """Append a chunk. One at another offset is ignored, and `received_bytes` stays the same."""
         if offset == self.received_bytes:
             self._file.write_at(offset, data)
             self.received_bytes += len(data)
 
     def finish(self) -> Snapshot:
-        """Verify, make durable and publish. Raises CorruptSnapshot, and keeps nothing."""
+        """Sync, verify and publish the snapshot. Raises CorruptSnapshot without publishing it."""
         self._file.sync()
         self._file.close()
         snapshot = load(self._disk, self._path)

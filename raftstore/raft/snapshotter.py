@@ -1,4 +1,4 @@
-"""Takes snapshots in small steps beside other work, so that the log stays short."""
+"""Takes snapshots incrementally in the background, so that the log stays short."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ Cut = Callable[[], tuple[Any, Iterable[Any]]]
 
 @dataclass(frozen=True)
 class SnapshotPolicy:
-    """A snapshot every `entries`, once the log since the last one outweighs half of it."""
+    """Take a snapshot after `entries` entries, once their size exceeds half the last snapshot."""
 
     entries: int = 10_000
     keep_entries: int = 5_000
-    """Entries to keep in the log before a snapshot, for followers that lag a little."""
+    """The entries before a snapshot that stay in the log, for followers that lag slightly."""
     segment_bytes: int = SEGMENT_BYTES
-    """Of one file of the log."""
+    """The size of one log file."""
     chunk_bytes: int = CHUNK_BYTES
-    """Of a snapshot in one message to a follower."""
+    """The size of a snapshot chunk in one message to a follower."""
 
 
 class Snapshotter:
-    """`cut`: head and chunks of the state as of now; `fail`: the disk cannot be trusted."""
+    """`cut` returns the current state's head and chunks. `fail` is called after a disk error."""
 
     def __init__(
         self,
@@ -47,9 +47,9 @@ class Snapshotter:
         self._tasks = Tasks(seams.clock)
         self._task: asyncio.Task[None] | None = None
         self.index = 0
-        """Of the entry at which the newest snapshot ends, or the one that is being taken."""
+        """The log index of the newest snapshot, including one that is in progress."""
         self.log_bytes = 0
-        """Proposed since then."""
+        """The bytes that were proposed since that snapshot."""
         self._size_bytes = 0
 
     def turn(self, raft: Raft, wal: Wal) -> None:
@@ -84,7 +84,7 @@ class Snapshotter:
         wal.forget_before(position.index - self._policy.keep_entries)
 
     def _superseded(self, position: Position) -> bool:
-        """A newer one was installed meanwhile."""
+        """Return whether a snapshot at least as new was installed meanwhile."""
         newest = snapshot.newest_index(self._seams.disk, self._folder)
         return newest >= position.index
 

@@ -1,11 +1,11 @@
-"""Links between members: each dials the others and sends on its own connection only.
+"""The links between members. Each member dials the others, and sends only on those connections.
 
-So a link has one direction, one sender and numbered messages; nothing has to be agreed on when
-both dial at once. What a link carries is msgpack; who speaks is fixed by the first message and,
-with TLS, by the certificate. The only thing that ever comes back is why a link is refused.
+A link therefore has one direction, one sender and numbered messages, and simultaneous dialling
+needs no agreement. Messages are msgpack. The first message identifies the sender, as does its
+certificate with TLS. The only reply on a link is the reason for a refusal.
 
-Who is dialled follows the configuration. Who may dial is anybody of the same store: a member that
-was away may not know the leader yet (thesis 4.1). Only those that were removed are refused.
+A member dials the members of its configuration. It accepts any member of the same store that was
+not removed, because a member that was down may not know the current leader yet (thesis 4.1).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MAX_BUFFERED_BYTES = 32 << 20
 BACK_OFF_S = (0.05, 1.0)
 DIAL_TIMEOUT_S = 2.0
 SHORT_LIFE_S = 1.0
-"""Treat a link that ends sooner as refused."""
+"""A link that closes sooner than this is treated as refused."""
 CLOSING_S = 1.0
 PROTOCOL_VERSION = 2
 _REFUSALS: dict[str, type[Exception]] = {"removed": MemberRemoved, "lost": FolderLost}
@@ -60,13 +60,13 @@ class Events:
         self.message, self.flushed = message, flushed
         self.connected, self.disconnected = connected, disconnected
         self.silenced = silenced
-        """A peer's own connection to us was lost: it may have died."""
+        """Called when a peer's connection to this member is lost, so the peer may have died."""
         self.introduced = introduced
-        """A peer has introduced itself: see `PeerTransport.known`."""
+        """Called when a peer has introduced itself: see `PeerTransport.known`."""
         self.adopted = adopted
-        """A member of this cluster says which member we are; `identity` must be set."""
+        """Called when a member of the store assigns this member's ID. It must set `identity`."""
         self.refused = refused
-        """The others do not want this member: MemberRemoved or FolderLost."""
+        """Called with MemberRemoved or FolderLost when the peers reject this member."""
 
 
 class Incoming(FrameProtocol):
@@ -81,7 +81,9 @@ class Incoming(FrameProtocol):
     def opened(self) -> None:
         self._owner.incoming[self] = None
         if self.transport is not None and not is_allowed(self.transport, self._owner.allowed):
-            _logger.warning("refused a link: its certificate is not of the store's members")
+            _logger.warning(
+                "refused a link: its certificate does not belong to a member of the store"
+            )
             self.abort()
 
     def received(self, message: Any) -> None:
@@ -106,7 +108,7 @@ class Incoming(FrameProtocol):
             raise InvalidRequest("malformed greeting") from error
 
     def refuse(self, reason: str) -> None:
-        """Tell the sender why, and end the link."""
+        """Send the reason for the refusal, and close the link."""
         self.send(("refused", reason))
         self.close()
 
@@ -127,12 +129,12 @@ class Outgoing(FrameProtocol):
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def post(self, message: dict[str, Any]) -> bool:
-        """Whether it was taken; a link that lags too far drops (Raft sends again)."""
+        """Send a message and return True, or drop it if the link is congested. Raft resends."""
         if self.transport is None or not self.has_room():
             return False
         self._sequence += 1
         self.send((self._sequence, message))
-        self.flush()  # now: the sender's own disk is busy next, and others can work meanwhile
+        self.flush()  # Send now, so that the followers work while the sender syncs its own disk.
         return True
 
     def has_room(self) -> bool:
@@ -141,7 +143,7 @@ class Outgoing(FrameProtocol):
 
     def received(self, message: Any) -> None:
         if not isinstance(message, list) or message[:1] != ["refused"]:
-            raise InvalidRequest("unexpected answer on a link")
+            raise InvalidRequest("unexpected reply on a link")
         self._refused(str(message[1]))
 
     def closed(self, error: Exception | None) -> None:
@@ -150,7 +152,7 @@ class Outgoing(FrameProtocol):
 
 
 class PeerTransport:
-    """All links of one member. `me`: what it tells the others of itself."""
+    """All links of one member. `me` is the description that it announces to its peers."""
 
     def __init__(
         self,
@@ -175,7 +177,7 @@ class PeerTransport:
         self._client_tls = tls[1] if tls else None
 
     async def listen(self, seams: Seams, address: str) -> None:
-        """Raises OSError if the address is taken."""
+        """Listen for peers. Raises OSError if the address is in use."""
         self._seams, self._tasks = seams, Tasks(seams.clock)
         host, port = split_address(address)
         self._listener = await seams.network.listen(
@@ -200,14 +202,14 @@ class PeerTransport:
     # ---- who is linked
 
     def follow(self, members: Mapping[str, Peer], removed: Collection[str]) -> None:
-        """Dial these from now on; refuse those that were removed."""
+        """Dial these members from now on, and refuse the removed ones."""
         self._members, self._removed = members, frozenset(removed)
         for link in [link for link in self.incoming if link.peer in self._removed]:
             link.refuse("removed")
         self._retarget()
 
     def _retarget(self) -> None:
-        """Besides members, dial those that dialled us and are not known to be members yet."""
+        """Dial the members, and also peers that have connected but are not yet known as members."""
         strangers = {
             peer: told.peer_addresses
             for peer, told in self.known.items()
@@ -227,13 +229,15 @@ class PeerTransport:
                 )
 
     def greeted(self, link: Incoming, greeting: Any) -> None:
-        """The first message of a link. Raises InvalidRequest if it is none of ours."""
+        """Handle a link's first message. Raises InvalidRequest if it is for another store or
+        member.
+        """
         version, cluster, sender, receiver, told = greeting
         if self.identity is None and version == PROTOCOL_VERSION:
             self.events.adopted(cluster, int(receiver, 16))
         own = self.identity
         if own is None or (version, cluster, receiver) != (PROTOCOL_VERSION, own.cluster, own.key):
-            _logger.warning("refused a link from %s: not of this store, or to another", sender)
+            _logger.warning("refused a link from %s: it is for another store or member", sender)
             raise InvalidRequest("not a link to this member")
         peer = Peer.unpack(told)
         known = self._members.get(sender)
@@ -304,7 +308,7 @@ class PeerTransport:
         finally:
             if self._links.get(peer) is link:
                 del self._links[peer]
-            if link.transport is not None:  # what was sent last still arrives
+            if link.transport is not None:  # An orderly close still delivers the last messages.
                 link.transport.close()
                 self._seams.clock.call_later(CLOSING_S, link.abort)
             self.events.disconnected(peer)

@@ -1,12 +1,13 @@
-"""The write-ahead log: entries, truncations, term and vote in one sequence of checked frames.
+"""The write-ahead log: entries, truncations, the term and the vote, in checksummed frames.
 
-A frame is what one `sync` made durable. Frames are numbered, so a missing one is noticed, and
-the next one is only written when the one before is durable, so:
-- a frame that lacks sectors and that nothing valid follows, in the last segment, was being
-  written when the power went (see `frames`): nobody was told that it is durable, it is cut off;
-- any other damage has destroyed what was promised, and the log refuses to open.
+A frame holds the changes of one `sync`. Frames are numbered, so a missing one is detected, and a
+frame is written only after its predecessor is durable.
 
-Segments are preallocated files; those that a snapshot covers are dropped whole.
+An incomplete frame at the end of the last segment was being written during a power loss (see
+`frames`). It was never acknowledged, and is cut off. Any other damage affects acknowledged data, so
+the log refuses to open.
+
+Segments are preallocated files, and are removed whole once a snapshot covers them.
 """
 
 from __future__ import annotations
@@ -25,24 +26,24 @@ from raftstore.raft.consensus import Entry
 SEGMENT_BYTES = 16 << 20
 
 _STATE, _ENTRY, _TRUNCATE, _RESET = range(4)
-"""Kinds of records in a frame: [kind, ...]. The numbers are on disks: they never change."""
+"""The record types in a frame, `[kind, ...]`. The numbers are on disk and must never change."""
 
 
 class CorruptLog(Exception):
-    """The log lost something that it had promised to keep; the message says where."""
+    """The log has lost acknowledged data. The message names the location."""
 
 
 class _Segment(NamedTuple):
     number: int
     path: str
     last_index: int
-    """The highest entry in it or before it."""
+    """The highest index in this segment or an earlier one."""
 
 
 class Wal:
     """The durable log of one member. Changes are buffered until `sync`.
 
-    `entries[0]` is the oldest entry known: its term matters, its command is not needed again.
+    `entries[0]` is the oldest known entry. Only its index and term are still needed.
     """
 
     def __init__(self, disk: Disk, folder: str, segment_bytes: int = SEGMENT_BYTES) -> None:
@@ -76,12 +77,12 @@ class Wal:
         return self.entries[index - self.entries[0][1]][2]
 
     def slice(self, start: int, stop: int) -> list[Entry]:
-        """Entries with `start` <= index < `stop`."""
+        """Return the entries with `start` <= index < `stop`."""
         first = self.first_index
         return self.entries[max(0, start - first) : max(0, stop - first)]
 
     def holds(self, index: int, term: int) -> bool:
-        """Whether the log has this very entry."""
+        """Return whether the log has an entry with this index and term."""
         inside = bool(self.entries) and self.first_index <= index <= self.last_index
         return inside and self.term_at(index) == term
 
@@ -101,16 +102,16 @@ class Wal:
         self._pending.append((_STATE, term, voted_for))
 
     def reset(self, index: int, term: int) -> None:
-        """Start again behind an installed snapshot that ends at `index`."""
+        """Restart the log after an installed snapshot whose last entry is `index`."""
         self.entries = [(b"", index, term)]
         self.durable_index = 0
         self._pending.append((_RESET, index, term))
 
     def sync(self) -> None:
-        """Make all changes durable. An OSError means that the member must not go on.
+        """Make all changes durable. After an OSError, the member must stop.
 
-        It is never tried again: after a failed fsync the kernel may have dropped what was not
-        written and report success the next time.
+        A failed sync is never retried: the kernel may have dropped the unwritten data, and would
+        then report success.
         """
         if self._failure is not None:
             raise self._failure
@@ -129,7 +130,9 @@ class Wal:
         self.durable_index = self.entries[-1][1] if self.entries else 0
 
     def forget_before(self, index: int) -> None:
-        """Drop entries older than `index` (which a durable snapshot covers) and their segments."""
+        """Drop the entries before `index` and their segments. A durable snapshot must cover
+        them.
+        """
         keep = max(0, min(index, self.last_index) - self.first_index)
         del self.entries[:keep]
         obsolete = [s for s in self._sealed if s.last_index < self.first_index]
@@ -160,7 +163,7 @@ class Wal:
         self._next_number += 1
 
     def _start_segment(self, size: int) -> None:
-        """Each segment opens with the state, so that the ones before it can be dropped."""
+        """Start a segment with the term and vote, so that earlier segments can be dropped."""
         if self._file is not None:
             self._seal()
         self._segment_number += 1
@@ -186,7 +189,7 @@ class Wal:
 
     @classmethod
     def open(cls, disk: Disk, folder: str, segment_bytes: int = SEGMENT_BYTES) -> Wal:
-        """Read what is there; repair a torn tail. Raises CorruptLog."""
+        """Open the log, and cut off a torn last frame. Raises CorruptLog."""
         wal = cls(disk, folder, segment_bytes)
         disk.make_folder(folder)
         names = [n for n in disk.list(folder) if n.endswith(".wal")]
@@ -197,7 +200,7 @@ class Wal:
         return wal
 
     def _make_found_durable(self) -> None:
-        """A killed process may have left writes and names that only the page cache has."""
+        """Sync the recovered log, since a killed process may have left data in the page cache."""
         if self._file is not None:
             self._file.sync()
             self._disk.sync_folder(self._folder)
@@ -237,7 +240,7 @@ class Wal:
         self.repaired_bytes = len(rest.rstrip(b"\0"))
 
     def _continue(self, file: File, data: bytes, end: int, number: int) -> None:
-        """Go on writing where the valid frames end; cut off what is behind."""
+        """Continue writing after the last valid frame, and discard everything after it."""
         if self.repaired_bytes:
             file.truncate(end)
             file.allocate(max(self._segment_bytes, end))
@@ -261,7 +264,7 @@ class Wal:
 
 
 def explain(error: OSError, folder: str) -> OSError:
-    """The same error, saying what it means for the member and what to do."""
+    """Return the error with its consequence for the member, and what to do."""
     if error.errno == errno.ENOSPC:
         what = "the disk is full: make room, then start the member again"
     else:

@@ -1,5 +1,5 @@
-"""Real members and real clients in virtual time, under faults chosen by a seed.
+"""Runs real members and clients in virtual time, under faults that are derived from a seed.
 
-Belongs here: the simulated cluster, the nemesis, the workload, planted bugs. Does not belong
-here: how the seams are simulated (`actors.simulation`), what makes a history right (`verify`).
+This package has the simulated cluster, the nemesis, the workload and the planted bugs. The
+simulated seams are in `actors.simulation`, and the checkers are in `verify`.
 """

@@ -18,7 +18,7 @@ from raftstore.simulation.run import Report, run_seed
 
 @click.group()
 def main() -> None:
-    """Deterministic simulation: every fault from a seed, every promise checked."""
+    """Simulate the store deterministically under seeded faults, and check its guarantees."""
 
 
 @main.command()
@@ -50,7 +50,7 @@ def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, 
 @click.option("--members", default=3, type=click.Choice([3, 5]), show_default=True)
 @click.option("--workers", default=1, show_default=True)
 def planted(seeds: int, only: str, members: int, workers: int) -> None:
-    """Plant bugs, one at a time; status 1 if one is not found."""
+    """Plant bugs one at a time. Exit with status 1 if one is not found."""
     names = [name for name in PLANTED if only in name]
     with ProcessPoolExecutor(workers) as pool:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds, members), names)))
@@ -65,7 +65,7 @@ def run_with(bug: str, members: int, seed: int, removed: Sequence[str] = ()) -> 
 
 
 def find(seeds: int, members: int, bug: str) -> Report | None:
-    """The first seed that shows a planted bug."""
+    """Return the report of the first seed that reveals a planted bug."""
     reports = (run_with(bug, members, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

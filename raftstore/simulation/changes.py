@@ -1,4 +1,4 @@
-"""Members come and go while everything else happens: added, promoted, removed, by command."""
+"""Adds, promotes and removes members concurrently with the workload and the faults."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ REFUSALS = Unavailable, UnknownOutcome, UnhealthyCluster, NotEnoughStarted, Inva
 
 
 class MemberChanges:
-    """Asks for changes; what the store refuses because it is not safe now is no error."""
+    """Requests membership changes. The store may reject a change that is currently unsafe."""
 
     def __init__(
         self, cluster: SimulatedCluster, client: StoreClient, randomness: Randomness
@@ -32,7 +32,7 @@ class MemberChanges:
         self.broken: list[str] = []
 
     async def run(self) -> None:
-        """Forever."""
+        """Request changes until cancelled."""
         while True:
             await asyncio.sleep(self._randomness.uniform(0.5, 5.0))
             try:
@@ -43,7 +43,7 @@ class MemberChanges:
                 self.broken.append(f"a change of the members: {error!r}")
 
     async def _change(self, members: Members) -> None:
-        """Often two at the same time, which the store has to put in order."""
+        """Request one change, or often two at once, which the store must serialize."""
         changes = [self._one(members)]
         if self._randomness.random() < 0.4:
             changes.append(self._one(members))
@@ -63,7 +63,7 @@ class MemberChanges:
             await self._remove([*voters, *learners])
 
     async def _add(self) -> None:
-        """Whether or not the answer came: the machine is there, and waits to be called."""
+        """Start a new host and add its member. The host stays even if the response is lost."""
         if len(self._cluster.machines) >= MAX_MACHINES:
             return
         name = self._cluster.add()
@@ -72,7 +72,7 @@ class MemberChanges:
         await self._client.member_add([address], learner)
 
     async def _remove(self, voters: list[Member]) -> None:
-        """Its machine is switched off some time later, or not at all."""
+        """Remove a voter. Its host is switched off later, or never."""
         gone = self._randomness.choice(voters)
         if gone.name:
             await self._client.member_remove(gone.id)

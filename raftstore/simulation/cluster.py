@@ -1,4 +1,4 @@
-"""The members of one simulated cluster: real ones, on machines that fail."""
+"""The members of one simulated store: real code on simulated hosts that fail."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from raftstore.verify.history import Applied
 
 PEER_PORT, CLIENT_PORT = 1, 2
 SEGMENT_BYTES, CHUNK_BYTES = 16 << 10, 2 << 10
-"""Small, so that the log of a minute has many segments, and a snapshot many chunks."""
+"""Small sizes, so that a minute's log has many segments and a snapshot has many chunks."""
 _logger = logging.getLogger(__name__)
 
 
@@ -33,8 +33,11 @@ OnRevision = Callable[[int, Sequence[Event]], None]
 
 
 class SimulatedCluster:
-    """Members "A", "B", ... and as many clients as are asked for. `fabric`: of a larger simulation;
-    `settings`: of the members, other than those of here."""
+    """The members "A", "B", ... and their clients.
+
+    `fabric` is the network of an enclosing simulation, and `settings` override the members'
+    settings.
+    """
 
     def __init__(
         self, loop: VirtualLoop, seed: int, members: int, fabric: Fabric | None = None,
@@ -44,27 +47,27 @@ class SimulatedCluster:
         self.fabric = fabric or Fabric(loop, seeded_randomness(f"{seed}/network"), Trace())
         self.trace = self.fabric.trace
         self.clients: Sequence[str] = [f"c{number}" for number in range(MAX_CLIENTS)]
-        """Machines whose links to members fail, too."""
+        """The client hosts, whose links to the members fail too."""
         self.on_revision: OnRevision = lambda revision, events: None
-        """Hears of each revision once, before anybody else."""
+        """Called once for each revision, before any client can see it."""
         self.founders = [chr(ord("A") + number) for number in range(members)]
         self.names = list(self.founders)
-        """Of those that take part, or are to."""
+        """The names of the current and the joining members."""
         self.machines = {n: Machine(n, self.fabric, str(seed)) for n in self.names}
         self.members: dict[str, Member | None] = dict.fromkeys(self.names)
         self._tasks = Tasks()
         self._joining: dict[str, asyncio.Task[None]] = {}
         self.refusing: dict[str, str] = {}
-        """Members whose disk lost what it had promised to keep: they do not start."""
+        """The members that refuse to start because their disk has lost acknowledged data."""
         self.changing = False
-        """Members come and go."""
+        """Whether this run changes the membership."""
         self.damaged: set[str] = set()
-        """Members whose disk was damaged: only they may refuse to start."""
+        """The members whose disk was damaged. Only these may refuse to start."""
         self.last_words: dict[str, str] = {}
-        """Members that lose power right after they send a message of this type."""
+        """For each member, the message type after which it loses power."""
         self.violations: list[str] = []
         self.leading_s: list[float] = []
-        """When members began to lead."""
+        """The times at which members became the leader."""
         self._seed = seed
 
     @property
@@ -76,7 +79,7 @@ class SimulatedCluster:
         return [f"{name}:{CLIENT_PORT}" for name, _ in self._counting()]
 
     def add(self) -> str:
-        """A machine for a member that is to join; its name."""
+        """Create the host of a member that will join, and return its name."""
         name = chr(ord("A") + len(self.machines))
         self.machines[name] = Machine(name, self.fabric, str(self._seed))
         self.members[name] = None
@@ -84,7 +87,7 @@ class SimulatedCluster:
         return name
 
     async def start(self, name: str) -> None:
-        """Boot a machine and its member; one that joins starts when it is called."""
+        """Boot a host and start its member. A joining member waits until a peer connects."""
         if name in self.founders:
             await self._start(name)
         else:
@@ -93,7 +96,7 @@ class SimulatedCluster:
             self._joining[name] = self._tasks.run("member", self._start(name), name)
 
     async def _start(self, name: str) -> None:
-        """One that cannot start stays down."""
+        """Start a member. If it fails to start, it stays down."""
         seams = self.machines[name].boot()
         member = Member()
         self._observe(name, member)
@@ -127,7 +130,7 @@ class SimulatedCluster:
         transport.send = send_and_fall  # type: ignore[method-assign]
 
     def transfer(self, target: str) -> None:
-        """Ask whoever leads to hand over to `target`."""
+        """Ask the current leader to transfer the leadership to `target`."""
         for name in self.leaders:
             node = cast(Member, self.members[name])._node
             if node is None or name == target:
@@ -143,7 +146,9 @@ class SimulatedCluster:
         self.members[name] = None
 
     def examine(self, name: str) -> None:
-        """A disk may stop a member; that a rule of Raft was broken, never."""
+        """Record a violation if a member stopped for a broken Raft rule rather than a disk
+        error.
+        """
         member = self.members[name]
         if member is not None and isinstance(member._failure, SafetyViolation):
             self.violations.append(f"{name} stopped: {member._failure}")
@@ -161,7 +166,7 @@ class SimulatedCluster:
         return [(n, m) for n, m in self.members.items() if m is not None and self.is_up(n)]
 
     def _counting(self) -> list[tuple[str, Member]]:
-        """Those that run and are members, as far as whoever leads knows."""
+        """Return the running members that are in the leader's configuration."""
         leading = [m._node.raft for _, m in self._running() if m._node and m._node.raft.is_leader]
         known = [key for raft in leading for key in raft.members]
         return [(n, m) for n, m in self._running() if m._node and m._node.raft.key in known]
@@ -173,7 +178,7 @@ class SimulatedCluster:
         return client
 
     def states(self) -> dict[str, tuple[Any, ...]]:
-        """What each of them holds: equal if they have applied the same."""
+        """Return each member's state. Members that have applied the same entries must be equal."""
         found = {}
         for name, member in self._counting():
             assert member._node is not None
@@ -183,7 +188,7 @@ class SimulatedCluster:
         return found
 
     async def wait_until_equal(self, timeout_s: float) -> bool:
-        """Whether all running members come to hold the same."""
+        """Wait until all running members have the same state, and return whether they do."""
         deadline_s = self.loop.time() + timeout_s
         while self.loop.time() < deadline_s:
             states = list(self.states().values())
@@ -211,7 +216,7 @@ class SimulatedCluster:
         }
 
     def _observe(self, name: str, member: Member) -> None:
-        """Hear of every revision that the member applies, and of its leading."""
+        """Record every revision that a member applies, and when it becomes the leader."""
         machine = member._state.machine
         tell = machine._on_revision
 

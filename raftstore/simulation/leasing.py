@@ -1,4 +1,4 @@
-"""Clients that hold leases: granted, attached to a key, kept alive a while, ended or let go."""
+"""Simulated clients that grant leases, attach keys, renew them, and revoke or abandon them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raftstore.verify.leases import Asked, Held
 
 
 class Leasing:
-    """Histories of leases. `calls` takes the writes, which the other checks have to know of."""
+    """Records the histories of leases. Writes are added to `calls` for the other checkers."""
 
     def __init__(self, now: Callable[[], float], calls: list[Call]) -> None:
         self._now, self._calls = now, calls
@@ -23,7 +23,7 @@ class Leasing:
         self.broken: list[str] = []
 
     async def run(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """One holder after another, forever."""
+        """Hold one lease after another until cancelled."""
         while True:
             await asyncio.sleep(randomness.uniform(0.0, 1.0))
             try:

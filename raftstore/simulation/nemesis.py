@@ -1,4 +1,4 @@
-"""Which faults happen when: a plan made from the seed before anything runs, and its execution."""
+"""Derives a schedule of faults from the seed before the run starts, and executes it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MESSAGES = (
     "append", "append_reply", "vote", "vote_reply", "pre_vote_reply", "read", "read_reply",
     "snapshot", "snapshot_reply", "timeout_now",
 )  # fmt: skip
-"""What members send one another: each is a moment at which to lose power."""
+"""The message types between members. A member can lose power right after sending any of them."""
 MAX_DRIFT = 0.005
 
 
@@ -32,7 +32,7 @@ class Fault(NamedTuple):
 
 
 def plan(randomness: Randomness, names: Sequence[str], duration_s: float) -> list[Fault]:
-    """Faults of some kinds only (a swarm), so that seeds differ in character."""
+    """Schedule faults from a random subset of the kinds, so that seeds differ (swarm testing)."""
     kinds = randomness.sample(KINDS, randomness.randint(3, len(KINDS)))
     faults, now_s = [], randomness.uniform(1.0, 4.0)
     while now_s < duration_s:
@@ -43,7 +43,7 @@ def plan(randomness: Randomness, names: Sequence[str], duration_s: float) -> lis
 
 
 class Nemesis:
-    """Executes a plan; `heal` ends whatever lasts still."""
+    """Executes a schedule of faults. `heal` removes those that are still active."""
 
     def __init__(self, cluster: SimulatedCluster, randomness: Randomness) -> None:
         self._cluster, self._randomness = cluster, randomness
@@ -57,7 +57,7 @@ class Nemesis:
             self._tasks.run("fault", work(fault.member, fault.duration_s), fault.kind)
 
     async def heal(self) -> None:
-        """No faults any more, every member that can run runs."""
+        """Remove all faults, and start every member that can start."""
         await self._tasks.stop()
         cluster = self._cluster
         cluster.fabric.cut.clear()
@@ -98,7 +98,7 @@ class Nemesis:
             await self._restart(each)
 
     async def _cut_power(self, names: Sequence[str]) -> None:
-        """At any moment, mostly between a write and its sync."""
+        """Cut the power of some hosts, mostly between a write and its sync."""
         machines = self._cluster.machines
         if self._randomness.random() < 0.8:
             for name in names:
@@ -109,29 +109,29 @@ class Nemesis:
             self._cluster.stop(name, power_loss=True)
 
     async def _torn_power(self, name: str, duration_s: float) -> None:
-        """Power fails in the middle of work on the disk."""
+        """Cut a host's power after a random number of disk operations."""
         self._cluster.machines[name].operations_left = self._randomness.randint(0, 40)
         await asyncio.sleep(duration_s)
         self._cluster.machines[name].operations_left = None
         await self._restart(name)
 
     async def _last_words(self, name: str, duration_s: float) -> None:
-        """Power fails right after a message of some kind was sent."""
+        """Cut a host's power right after it sends a message of a random type."""
         self._cluster.last_words[name] = self._randomness.choice(MESSAGES)
         await asyncio.sleep(duration_s)
         self._cluster.last_words.pop(name, None)
         await self._restart(name)
 
     async def _last_copies(self, name: str, duration_s: float) -> None:
-        """Whoever acknowledges loses power in its next sync; later only such copies are left."""
+        """Cut followers' power just after they acknowledge, and then leave only their copies."""
         await self._leave_copies(name, damaged=False)
 
     async def _damaged_copy(self, name: str, duration_s: float) -> None:
-        """The same, and what was written last is damaged: it must not count as never written."""
+        """Like `_last_copies`, but damage the last write. It must not pass as a torn write."""
         await self._leave_copies(name, damaged=True)
 
     async def _leave_copies(self, name: str, damaged: bool) -> None:
-        """A minority lags, a minority is lost with the leader: the rest must know all."""
+        """Let a minority lag and lose another with the leader. The rest must have every entry."""
         cluster = self._cluster
         leader = next(iter(cluster.leaders), name)
         followers = [n for n in cluster.names if n != leader]
@@ -156,10 +156,10 @@ class Nemesis:
         await self._restart(leader)
 
     async def _disputed(self, name: str, duration_s: float) -> None:
-        """Leadership goes from hand to hand, and whoever votes loses power and comes back.
+        """Change the leader repeatedly, while the voters lose power and restart.
 
-        The leader is cut off; then, once others have voted, those that they voted for are, and
-        the leader of before can be heard again.
+        The leader is cut off. Once others have voted, their candidates are cut off and the previous
+        leader is reconnected.
         """
         cluster = self._cluster
         old = next(iter(cluster.leaders), name)
@@ -182,7 +182,7 @@ class Nemesis:
         await cut
 
     async def _first_to_fall(self, names: Sequence[str], timeout_s: float) -> list[str]:
-        """Wait until some of them are down."""
+        """Wait until some of these members are down, and return them."""
         end_s = self._cluster.loop.time() + timeout_s
         while self._cluster.loop.time() < end_s:
             down = [name for name in names if not self._cluster.is_up(name)]
@@ -193,7 +193,7 @@ class Nemesis:
         return []
 
     async def _transfer(self, name: str, duration_s: float) -> None:
-        """Leadership is asked to move, whatever else goes on."""
+        """Request a leadership transfer, regardless of other faults."""
         self._cluster.transfer(name)
 
     async def _pause(self, name: str, duration_s: float) -> None:
@@ -214,7 +214,7 @@ class Nemesis:
         fabric.heal()
 
     async def _cut_off(self, name: str, duration_s: float) -> None:
-        """Some clients still reach the member: often it leads, and would answer them."""
+        """Cut a member, often the leader, off from its peers while some clients still reach it."""
         name = next(iter(self._cluster.leaders), name) if self._randomness.random() < 0.7 else name
         others = [n for n in self._cluster.names if n != name]
         others += [n for n in self._cluster.clients if self._randomness.random() < 0.5]
@@ -226,7 +226,7 @@ class Nemesis:
         await self._isolate([(o, name) if incoming else (name, o) for o in others], duration_s)
 
     async def _ring(self, name: str, duration_s: float) -> None:
-        """Everybody reaches a majority, and everybody another one (with 5 members)."""
+        """Connect the members in a ring. With 5 members, each reaches a different majority."""
         names = self._cluster.names
         ways = [(a, b) for a in names for b in names if a != b]
         if len(names) > 3:
@@ -237,7 +237,7 @@ class Nemesis:
         await self._isolate(ways, duration_s)
 
     async def _bridge(self, name: str, duration_s: float) -> None:
-        """Two halves that only one member connects."""
+        """Split the members into two halves that only one member connects."""
         others = [n for n in self._cluster.names if n != name]
         left, right = others[: len(others) // 2], others[len(others) // 2 :]
         await self._isolate([w for a in left for b in right for w in ((a, b), (b, a))], duration_s)
@@ -246,7 +246,7 @@ class Nemesis:
         await self._links((0.01, self._randomness.uniform(0.02, 0.5)), 0.0, duration_s)
 
     async def _slow_peers(self, name: str, duration_s: float) -> None:
-        """Members hear one another late, and clients as before."""
+        """Delay the links between members, but not those to clients."""
         names, slow = self._cluster.names, self._cluster.fabric.slow
         longest_s = self._randomness.uniform(0.02, 0.5)
         ways = [(a, b) for a in names for b in names if a != b and self._randomness.random() < 0.8]
@@ -269,7 +269,7 @@ class Nemesis:
             self._cluster.fabric.reset_some(name, other, 0.7)
 
     async def _overtake(self, name: str, duration_s: float) -> None:
-        """Senders lose connections whose bytes still arrive, behind those of the next ones."""
+        """Break connections whose data still arrives, after the data of their replacements."""
         for other in self._cluster.names:
             self._cluster.fabric.break_senders(name, other, duration_s / 3)
 
@@ -299,14 +299,14 @@ class Nemesis:
         await self._restart(name)
 
     async def _bit_flip(self, name: str, duration_s: float) -> None:
-        """Damage what a member has kept."""
+        """Flip a bit in a member's log or snapshot."""
         if self._may_damage(name):
             self._cluster.stop(name, power_loss=True)
             self._damage(name, self._randomness.choice([".wal", ".snap"]), newest=False)
             await self._restart(name)
 
     def _may_damage(self, name: str) -> bool:
-        """Never so many that no majority is left, and none where members come and go."""
+        """Allow damage only if a majority stays intact and the membership does not change."""
         if self._cluster.changing:
             return False
         damaged = {*self._cluster.damaged, name}

@@ -1,4 +1,4 @@
-"""What a client asks for next: every kind of operation, on few keys, with values of its own."""
+"""Generates a client's operations: all types, on a few keys, with unique values."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ KEYS = [b"key/%d" % number for number in range(5)]
 
 
 class Operations:
-    """Random operations of one client. `known` is what it was last told about keys."""
+    """The random operations of one client. `known` has the last version seen of each key."""
 
     def __init__(self, number: int, randomness: Randomness) -> None:
         self._number, self._randomness = number, randomness
         self._values = count()
         self.known: dict[bytes, KeyValue | None] = {}
         self.revision = 1
-        """The newest that the client has heard of."""
+        """The newest revision that the client has seen."""
         kinds: list[tuple[Callable[[], Op], int]] = [
             (self._put, 40), (self._delete, 10), (self._swap, 30), (self._read, 30),
             (self._list, 12), (self._read_past, 6), (self._nested, 10), (self._keep, 4),
@@ -37,7 +37,7 @@ class Operations:
         return self._randomness.choice(KEYS)
 
     def _value(self) -> bytes:
-        """Unique; some are so large that a disk can lose a part of them."""
+        """Return a unique value. Some values span several sectors, so their writes can tear."""
         value = b"%d-%d" % (self._number, next(self._values))
         return value.ljust(self._randomness.choice(LARGE_BYTES) if self._chance(0.3) else 0, b".")
 
@@ -58,7 +58,7 @@ class Operations:
         return Delete(self._key(), prev_kv=self._chance(0.3))
 
     def _swap(self) -> Txn:
-        """Write if the key is as it was last seen."""
+        """Return a compare-and-swap on the last version seen of a key."""
         key = self._key()
         return Txn([self._unchanged(key)], [Put(key, self._value())], [Range(key)])
 
@@ -93,7 +93,7 @@ class Operations:
         return Range(PREFIX, PREFIX_END, revision=revision)
 
     def _nested(self) -> Txn:
-        """Several keys at once, comparisons inside of branches, reads of what was just written."""
+        """Return a nested transaction on several keys that also reads its own writes."""
         first, second, third = self._randomness.sample(KEYS, 3)
         past = [Range(first, revision=self.revision)] if self._chance(0.3) else []
         inner = Txn(
@@ -108,7 +108,7 @@ class Operations:
         )
 
     def heard(self, op: Op, result: Any) -> None:
-        """Learn from an answer."""
+        """Update the known versions from a response."""
         self.revision = max(self.revision, result.revision)
         if isinstance(op, Txn):
             branch = op.success if result.succeeded else op.failure

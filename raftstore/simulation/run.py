@@ -1,4 +1,4 @@
-"""One seed: a cluster, its clients, its faults, healing, and what the checkers say."""
+"""Runs one seed: a cluster with clients and faults, then healing, and then the checkers."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from raftstore.verify import hashes, leases, linearizability, revisions, watches
 
 CLIENTS, HOLDERS = 4, 3
 CHANGING_MEMBERS = 0.5
-"""Share of the seeds in which members come and go."""
+"""The share of seeds that change the membership."""
 FAULTY_S, HEALED_S = 45.0, 15.0
 SETTLED_S = 5.0
-"""How long after healing there may still be elections."""
+"""How long after healing elections may still occur."""
 STALE_S = 4.0
-"""Twice the time between two reports of progress to a watch, and a reconnection."""
+"""Two progress notification intervals, plus the time for a reconnection."""
 CALL_TIMEOUT_S = 3.0
 
 
@@ -47,17 +47,18 @@ class Report:
 
     @property
     def replay(self) -> str:
-        """The command that does the very same again."""
+        """Return the command that replays this run."""
         return f"scripts/simulate store --seeds {self.seed} --members {self.members}"
 
 
 def run_seed(seed: int, members: int = 3) -> Report:
-    """60 virtual seconds. The same seed gives the same trace, in every process."""
+    """Simulate 60 virtual seconds. A seed gives the same trace in every process."""
     loop = VirtualLoop()
     unexpected: list[str] = []
     loop.set_exception_handler(lambda _, context: _note(unexpected, context))
     logging.disable(logging.CRITICAL)
-    gc.disable()  # when it finds garbage depends on addresses, and finalizers would show
+    # The timing of collections depends on addresses, and finalizers would change the trace.
+    gc.disable()
     try:
         report = loop.run_until_complete(_run(loop, seed, members))
         report.violations.extend(unexpected)
@@ -77,7 +78,7 @@ def _note(unexpected: list[str], context: dict[str, Any]) -> None:
 
 
 class _Simulation:
-    """What one run is made of."""
+    """The parts of one run."""
 
     def __init__(self, loop: VirtualLoop, seed: int, members: int) -> None:
         self.loop, self.seed = loop, seed
@@ -118,13 +119,13 @@ class _Simulation:
         self.tasks.run("client", work)
 
     async def settle(self) -> None:
-        """No changes of the members any more."""
+        """Stop changing the membership."""
         if self.changes is not None and self.changing is not None:
             await end(self.changes)
             self.cluster.violations += self.changing.broken
 
     async def end(self) -> None:
-        """End the clients; the members come to hold the same."""
+        """Stop the clients, and check that the members converge to the same state."""
         self.end_s = self.loop.time()
         await self.tasks.stop()
         found = self.cluster.violations
@@ -133,7 +134,7 @@ class _Simulation:
         endpoints = self.cluster.counting_endpoints
         told = await self.workload.hash_all(self.clients[0], endpoints, 0)
         if len(told) < len(endpoints):
-            found.append(f"only {len(told)} of {endpoints} answer")
+            found.append(f"only {len(told)} of {endpoints} respond")
         for client in self.clients:
             await client.stop()
         for name in self.cluster.names:
@@ -164,7 +165,7 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
 
 
 async def _shut_down(cluster: SimulatedCluster) -> None:
-    """Nothing that is left may act any more, whenever it is collected."""
+    """Kill all processes and cancel all tasks, so that nothing acts when it is collected."""
     for process in cluster.fabric.processes:
         process.kill()
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
@@ -196,7 +197,7 @@ def _ends_a_lease(revision: int, events: Sequence[Event]) -> bool:
 
 
 def _progress(workload: Workload, healed_s: float) -> list[str]:
-    """Healed, the store answers: every client, some seconds later."""
+    """Check that every client gets responses a few seconds after healing."""
     settled_s = healed_s + CALL_TIMEOUT_S + SETTLED_S
     for number in range(CLIENTS):
         late = [c for c in workload.calls if c.client == number and c.invoked_s >= settled_s]
@@ -206,7 +207,7 @@ def _progress(workload: Workload, healed_s: float) -> list[str]:
 
 
 def _stalled(watched: watches.Watched, simulation: _Simulation) -> list[str]:
-    """Healed, a watch that has been open for a while is told what happens, or how far it is."""
+    """Check that after healing, an established watch receives events or progress notifications."""
     applied = simulation.cluster.applied
     old_s = simulation.end_s - STALE_S
     if watched.opened_s > old_s - STALE_S or old_s < simulation.healed_s + SETTLED_S:

@@ -1,4 +1,4 @@
-"""Clients that read and write a few keys, watch them, and note what they were told."""
+"""Simulated clients that read, write and watch a few keys, and record the responses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LEASES, LEASES_END = b"lease/", b"lease0"
 
 
 class Workload:
-    """Histories of all clients."""
+    """Records the histories of all clients."""
 
     def __init__(self, now: Callable[[], float], think_s: tuple[float, float] = THINK_S) -> None:
         self._now, self._think_s = now, think_s
@@ -29,11 +29,11 @@ class Workload:
         self.compacted: list[int] = []
         self.hashes: list[tuple[str, HashKv]] = []
         self.broken: list[str] = []
-        """Errors that no promise covers."""
+        """Errors that the store's guarantees do not allow."""
         self._newest = 1
 
     async def run(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """One client, forever."""
+        """Run one client until cancelled."""
         operations = Operations(number, randomness)
         while True:
             await asyncio.sleep(randomness.uniform(*self._think_s))
@@ -69,7 +69,7 @@ class Workload:
     # ---- watches
 
     async def watch(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """Watch, end, and go on where that watch ended, from the past, or anew; forever."""
+        """Watch repeatedly: resume the last watch, start in the past, or start at the present."""
         last = 0
         while True:
             watched = self._next_watch(randomness, last)
@@ -109,7 +109,7 @@ class Workload:
     # ---- maintenance
 
     async def compact(self, client: StoreClient, randomness: Randomness) -> None:
-        """Forget history under load, forever."""
+        """Compact the store at random times until cancelled."""
         while True:
             await asyncio.sleep(randomness.uniform(2.0, 8.0))
             target = self._newest - randomness.randint(0, 30)
@@ -123,7 +123,7 @@ class Workload:
     async def compare(
         self, client: StoreClient, endpoints: Sequence[str], randomness: Randomness
     ) -> None:
-        """Ask members for hashes, of the same revisions, forever."""
+        """Request every member's hash of the same revision, repeatedly until cancelled."""
         while True:
             await asyncio.sleep(randomness.uniform(1.0, 4.0))
             await self.hash_all(client, endpoints, self._newest)
@@ -131,7 +131,7 @@ class Workload:
     async def hash_all(
         self, client: StoreClient, endpoints: Sequence[str], revision: int
     ) -> list[HashKv]:
-        """What those answer that can."""
+        """Return the hashes of the members that can compute one for this revision."""
         found = await asyncio.gather(*(self._hash(client, e, revision) for e in endpoints))
         return [told for told in found if told is not None]
 
@@ -139,14 +139,14 @@ class Workload:
         async with client.member(endpoint, 1.0) as member:
             try:
                 told = await member.hash_kv(revision)
-            except StoreError:  # it is down, lags, or has compacted that
+            except StoreError:  # The member is down, lags, or has compacted the revision.
                 return None
         self.hashes.append((endpoint, told))
         return told
 
 
 def _oldest(op: Op) -> int:
-    """The oldest revision that an operation names; 0: none."""
+    """Return the oldest explicit revision in an operation, or 0."""
     if isinstance(op, Txn):
         return min(filter(None, map(_oldest, (*op.success, *op.failure))), default=0)
     return op.revision if isinstance(op, Range) else 0

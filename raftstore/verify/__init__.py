@@ -1,4 +1,1 @@
-"""Pure checkers of what clients saw and members applied; each returns what is wrong, in words.
-
-Belongs here: histories and the promises that they must keep. Does not belong here: I/O, clocks.
-"""
+"""Pure checkers of what clients observed and members applied. Each returns a list of violations."""

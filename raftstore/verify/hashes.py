@@ -1,4 +1,4 @@
-"""Members that keep the same have the same hash (etcd's HashKV)."""
+"""Checks that members have the same hash for the same revision (etcd's HashKV)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from raftstore.types import HashKv
 
 
 def check(hashes: Iterable[tuple[str, HashKv]]) -> list[str]:
-    """`hashes`: what members answered, with their names; only like can be compared with like."""
+    """Compare pairs of a member's name and its hash. Only equal revisions are comparable."""
     known: dict[tuple[int, int], tuple[str, int]] = {}
     problems = []
     for member, told in hashes:

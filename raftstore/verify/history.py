@@ -1,4 +1,4 @@
-"""What clients asked and were told, and when; and what members applied."""
+"""The histories of clients' requests and of the revisions that members applied."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ State = dict[bytes, KeyValue]
 
 @dataclass
 class Call:
-    """One request. `unknown` (and `open`): it may have been applied, once, at any later time.
+    """One request with its outcome.
 
-    `failed`: surely not applied. `refused`: an answer too, that the request cannot be done.
+    An `unknown` or `open` request may be applied once, at any later time. A `failed` request was
+    certainly not applied. A `refused` request got a definite error from the store.
     """
 
     client: int
@@ -29,7 +30,7 @@ class Call:
 
 
 class Applied:
-    """The one order of revisions. Members report what they apply; all must report the same."""
+    """The single order of revisions. All members must report the same events for a revision."""
 
     def __init__(self) -> None:
         self.events: dict[int, list[Event]] = {}
@@ -52,7 +53,7 @@ class Applied:
             self.replaced.setdefault(revision, (member, mine))
 
     def states(self) -> list[State]:
-        """Keys as of every revision; the state of revision r is at position r."""
+        """Return the keys at every revision, indexed by revision."""
         states: list[State] = [{}, {}]
         for revision in range(2, self.newest + 1):
             state = dict(states[-1])
@@ -62,7 +63,7 @@ class Applied:
 
 
 def advance(state: State, events: Sequence[Event]) -> None:
-    """What the events make of the state."""
+    """Apply events to a state, in place."""
     for event in events:
         if event.type == "put":
             state[event.kv.key] = event.kv

@@ -1,7 +1,7 @@
-"""What a lease promises: never gone early, gone soon after its time, and truthful about it.
+"""Checks that leases never expire early, expire soon after their TTL, and report correct TTLs.
 
-All times are true ones. The leader counts by its own clock, whose rate is wrong by at most
-`max_drift`: `ttl` of its seconds are at least ttl / (1 + drift) true ones.
+All times are virtual times. The leader's clock may be off by the rate `max_drift`, so `ttl` of its
+seconds last at least ttl / (1 + drift) real seconds.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from raftstore.types import Event, Lease
 from raftstore.verify.history import Applied
 
 LATE_S = 2.0
-"""How long after its time a lease of a store without faults may still be there."""
+"""How long after its deadline a lease may still exist in a store without faults."""
 RESOLUTION_S = 1e-3
 
 
 class Asked(NamedTuple):
-    """One answered question about a lease; `found` None: told that it does not exist."""
+    """One completed query about a lease. `found` is None if the lease was reported as missing."""
 
     invoked_s: float
     returned_s: float
@@ -28,27 +28,27 @@ class Asked(NamedTuple):
 
 @dataclass
 class Held:
-    """One lease with one key, which nothing but the end of the lease deletes."""
+    """One lease with one key, which is deleted only when the lease expires or is revoked."""
 
     id: int
     ttl_s: int
     key: bytes
     granted_s: float
-    """When the grant was asked for."""
+    """When the grant was requested."""
     kept: list[Asked] = field(default_factory=list)
     told: list[Asked] = field(default_factory=list)
     touched_s: float = 0.0
-    """When the last keep-alive, whatever became of it, was over."""
+    """When the last keep-alive finished, whatever its outcome."""
     revoked_s: float = float("inf")
-    """When its revocation was asked for."""
+    """When the revocation was requested."""
     revocation_told_s: float = float("inf")
-    """When that was told to be done."""
+    """When the revocation was acknowledged."""
 
 
 def check(
     held: Sequence[Held], applied: Applied, settled_s: float, end_s: float, max_drift: float
 ) -> list[str]:
-    """`settled_s`: since when there were neither faults nor changes of leader."""
+    """Check all leases. No faults or leader changes occurred after `settled_s`."""
     gone = {e.kv.key: r for r, events in applied.events.items() for e in events if is_end(e)}
     attached = {e.kv.key for events in applied.events.values() for e in events if e.type == "put"}
     problems: list[str] = []
@@ -78,7 +78,7 @@ def _early(lease: Held, gone_s: float, slow: float) -> Iterator[str]:
         before_s = [m for m in asked_s if m < answer.invoked_s]
         earliest_s = max([lease.granted_s, *before_s]) + lease.ttl_s / slow - RESOLUTION_S
         if answer.found is None and answer.returned_s < min(earliest_s, lease.revoked_s):
-            yield f"told as expired at {answer.returned_s:.3f} s, which is early: {lease}"
+            yield f"reported as expired at {answer.returned_s:.3f} s, which is early: {lease}"
 
 
 def _late(lease: Held, gone_s: float, settled_s: float, end_s: float, slow: float) -> Iterator[str]:
@@ -90,12 +90,12 @@ def _late(lease: Held, gone_s: float, settled_s: float, end_s: float, slow: floa
 
 
 def _untrue(lease: Held, gone_s: float, slow: float) -> Iterator[str]:
-    """The remaining time is told in whole seconds, rounded down as etcd does."""
+    """Check the reported TTLs, which are rounded down to whole seconds as in etcd."""
     for answer in lease.told:
         found = answer.found
         if found is None or found.ttl_s < 0:
             if gone_s > answer.returned_s:
-                yield f"told as gone ({answer}) before {gone_s:.3f} s: {lease}"
+                yield f"reported as missing ({answer}) before {gone_s:.3f} s: {lease}"
             continue
         kept_s = [k.invoked_s for k in lease.kept if k.found and k.returned_s <= answer.invoked_s]
         used_s = (answer.returned_s - max([lease.granted_s, *kept_s])) * slow

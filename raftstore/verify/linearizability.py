@@ -1,8 +1,9 @@
-"""Linearizability of each key by search: a second opinion that knows nothing of revisions.
+"""Checks each key's linearizability by search, independently of revisions.
 
-Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with the memoisation of Lowe,
-"Testing for Linearizability" (2017): configurations (what is linearized, value of the key) that
-were seen lead nowhere new. Linearizability is local, so keys are searched one by one.
+The algorithm is from Wing and Gong, "Testing and Verifying Concurrent Objects" (1993), with the
+memoization of Lowe, "Testing for Linearizability" (2017): a configuration, which is the set of
+linearized operations and the key's value, is explored only once. Linearizability is local, so each
+key is searched separately.
 """
 
 from __future__ import annotations
@@ -15,15 +16,15 @@ from raftstore.verify.history import Call
 from raftstore.verify.model import affects
 
 MAX_CONFIGURATIONS = 50_000
-"""Per key; a history that takes more is left to the replay by revision."""
+"""The limit per key. A larger search is left to the check by revision."""
 
 Value = bytes | None
 Step = tuple[Literal["see", "write", "exists"], Value]
-"""See this value; write it (None: delete); see that there is one (or, with None, that not)."""
+"""Read this value, write it (None deletes), or observe whether the key exists."""
 
 
 class Operation(NamedTuple):
-    """What a call did to one key: one of `alternatives`; not answered, maybe nothing."""
+    """A call's effect on one key: one of `alternatives`, or possibly none without a response."""
 
     invoked_s: float
     returned_s: float
@@ -31,7 +32,7 @@ class Operation(NamedTuple):
 
 
 def check(calls: Sequence[Call], keys: Sequence[bytes]) -> list[str]:
-    """Keys whose answers no order explains, as far as the search goes."""
+    """Return a violation for each key whose responses no sequential order explains."""
     problems = []
     for key in keys:
         operations = [*project(calls, key)]
@@ -41,7 +42,7 @@ def check(calls: Sequence[Call], keys: Sequence[bytes]) -> list[str]:
 
 
 def search(operations: Sequence[Operation], limit: int = MAX_CONFIGURATIONS) -> bool | None:
-    """Whether some order explains them; None if `limit` configurations did not tell."""
+    """Return whether a linearization exists, or None if `limit` configurations did not decide."""
     infinity = float("inf")
     done = sorted((o for o in operations if o.returned_s < infinity), key=lambda o: o.invoked_s)
     pending = sorted((o for o in operations if o.returned_s == infinity), key=lambda o: o.invoked_s)
@@ -66,9 +67,9 @@ def search(operations: Sequence[Operation], limit: int = MAX_CONFIGURATIONS) -> 
 def _possible(
     done: Sequence[Operation], pending: Sequence[Operation], linearized: int
 ) -> Iterator[tuple[int, Operation]]:
-    """Those that may come next: begun before any other that is left has returned.
+    """Yield the operations that began before any remaining operation returned.
 
-    The one that returned first is last, so that it is tried first.
+    The one that returned first is yielded last, so that the search tries it first.
     """
     first = (~linearized & (linearized + 1)).bit_length() - 1
     earliest_s = float("inf")
@@ -108,7 +109,7 @@ def _after(steps: Sequence[Step], value: Value) -> Value:
 
 
 def project(calls: Sequence[Call], key: bytes) -> Iterator[Operation]:
-    """The part of each call that concerns a key, if it says anything about it."""
+    """Yield each call's effect on one key, omitting calls that reveal nothing about it."""
     for call in calls:
         if call.serializable or call.outcome in ("failed", "refused"):
             continue
@@ -156,7 +157,7 @@ def _compared(txn: Txn, key: bytes) -> Iterator[Step]:
 
 
 def _possible_writes(op: Op, key: bytes) -> list[list[Step]]:
-    """What an operation of unknown outcome may have written, one list for each way."""
+    """Return the possible writes of an operation with an unknown outcome, one list per path."""
     if isinstance(op, Txn):
         ways = []
         for branch, condition in ((op.success, [*_compared(op, key)]), (op.failure, [])):

@@ -1,7 +1,7 @@
-"""What each operation means, in the plainest terms: a dictionary and loops.
+"""A reference model of the store's operations, using only a dictionary and loops.
 
-Written from etcd's documentation of its API (`api_guarantees`, `rpc.proto`), apart from the store's
-own code, so that a mistake there is not repeated here. Leases are not part of it.
+It follows etcd's API documentation (`api_guarantees`, `rpc.proto`) and shares no code with the
+store, so that it does not repeat the store's bugs. It does not model leases.
 """
 
 from __future__ import annotations
@@ -40,29 +40,29 @@ _FIELDS = {
 
 
 class Refused(Exception):
-    """The store has to refuse this operation in this state."""
+    """The store must reject this operation in this state."""
 
 
 def evaluate(op: Op, states: Sequence[State], revision: int) -> tuple[Result, list[Event]]:
-    """Result and events of `op` on the state of `revision`. Raises Refused.
+    """Return the result and events of `op` at `revision`. Raises Refused.
 
-    `states[r]` is the state of revision r. What is written becomes the next revision.
+    `states[r]` is the state at revision r. Any writes form the next revision.
     """
     run = _Run(states, revision)
     return run.execute(op, run.decide(op)), run.events
 
 
 def affects(key: bytes, start: bytes, range_end: bytes) -> bool:
-    """Whether `key` is what the pair `start`, `range_end` names."""
+    """Return whether `key` lies in the range given by `start` and `range_end`."""
     if not range_end:
         return key == start
     return key >= start and (range_end == ALL_FROM or key < range_end)
 
 
 class _Run:
-    """One operation: comparisons see the state before it, ranges also what it wrote.
+    """Evaluates one operation. Comparisons see the prior state, and ranges also see its writes.
 
-    Each part tells the revision that there is after it: the next one once something was written.
+    Each part reports the current revision, which is the next one once something was written.
     """
 
     def __init__(self, states: Sequence[State], revision: int) -> None:
@@ -72,7 +72,7 @@ class _Run:
         self.events: list[Event] = []
 
     def decide(self, op: Op) -> Any:
-        """Which branches are taken: None, or (succeeded, decisions of the branch)."""
+        """Choose the branches: None for a plain operation, or (succeeded, nested decisions)."""
         if not isinstance(op, Txn):
             return None
         succeeded = all(self._holds(compare) for compare in op.compare)
@@ -90,7 +90,7 @@ class _Run:
 
     @property
     def _so_far(self) -> int:
-        """What an operation tells: the next revision, once something was written."""
+        """Return the revision to report: the next one once something was written."""
         return self._revision + 1 if self.events else self._revision
 
     def _holds(self, compare: Compare) -> bool:
@@ -143,7 +143,7 @@ class _Run:
 
 
 def _within(kv: KeyValue, op: Range) -> bool:
-    """0 is no bound."""
+    """Check a key against the request's revision bounds, where 0 means unbounded."""
     return (
         kv.mod_revision >= op.min_mod_revision
         and kv.create_revision >= op.min_create_revision

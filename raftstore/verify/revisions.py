@@ -1,8 +1,8 @@
-"""Linearizability by replay: revisions are a total order; every answer must fit into it.
+"""Checks linearizability by replay: every response must fit the total order of revisions.
 
-A written value is unique, so its revision tells which call made it. That each answer is the one
-that `model` gives at the revision that it names makes the order of revisions a sequential history;
-that revisions never go back in real time makes it a linearization (Herlihy and Wing, 1990).
+Written values are unique, so a revision identifies the call that made it. If each response equals
+the result of `model` at its revision, the revisions form a sequential history. If revisions also
+never decrease in real time, that history is a linearization (Herlihy and Wing, 1990).
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from raftstore.verify.history import Applied, Call, State
 from raftstore.verify.model import Refused, evaluate
 
 Exempt = Callable[[int, Sequence[Event]], bool]
-"""Whether something other than a call made this revision."""
+"""Returns whether a revision was made by something other than a call."""
 
 
 def check(
     calls: Sequence[Call], applied: Applied, exempt: Exempt = lambda revision, events: False
 ) -> list[str]:
-    """What no order of the calls can explain."""
+    """Return the observations that no order of the calls explains."""
     problems = [*_lost_writes(calls, applied), *applied.violations, *_gaps(applied)]
     if problems:
         return problems
@@ -52,7 +52,7 @@ def _gaps(applied: Applied) -> Iterator[str]:
 
 
 def _values(calls: Sequence[Call], applied: Applied, states: Sequence[State]) -> Iterator[str]:
-    """Each value is written at most once, and only if its call may have been applied."""
+    """Check that each value is written at most once, and only by a call that may have applied."""
     seen: dict[bytes, int] = {}
     for revision, events in sorted(applied.events.items()):
         for kv in (event.kv for event in events if event.type == "put"):
@@ -64,11 +64,11 @@ def _values(calls: Sequence[Call], applied: Applied, states: Sequence[State]) ->
         if call.outcome in ("failed", "refused"):
             for value in written_values(call.op):
                 if value in seen:
-                    yield f"told as not applied, but is revision {seen[value]}: {call}"
+                    yield f"reported as not applied, but is revision {seen[value]}: {call}"
 
 
 def written_values(op: Op) -> Iterator[bytes]:
-    """What the operation may write, if it gives the value itself."""
+    """Yield the explicit values that an operation may write."""
     if isinstance(op, Put) and not op.ignore_value:
         yield op.value
     elif isinstance(op, Txn):
@@ -89,7 +89,7 @@ def _answers(
 def _explain(
     call: Call, applied: Applied, states: Sequence[State], claimed: dict[int, Call]
 ) -> str | None:
-    """None if the answer is right for the revision that it names."""
+    """Return why a response is wrong for its revision, or None if it is right."""
     revision = call.result.revision
     if not 1 <= revision <= applied.newest:
         return f"a revision that does not exist (the newest is {applied.newest})"
@@ -122,12 +122,12 @@ def _unexplained(
     claimed: dict[int, Call],
     exempt: Exempt,
 ) -> Iterator[str]:
-    """Every revision was made by one call that may have made it, or is exempt."""
+    """Check that every revision is exempt or can be attributed to a distinct call."""
     open_calls = [c for c in calls if c.outcome in ("unknown", "open") and not c.serializable]
     makers: dict[int, int] = {}
 
     def assign(revision: int, tried: set[int]) -> bool:
-        """A maker for the revision; others give way if they have another one (Kuhn)."""
+        """Match a call to the revision, reassigning others if necessary (Kuhn's algorithm)."""
         for number, call in enumerate(open_calls):
             if number in tried or call.invoked_s > applied.at_s[revision]:
                 continue
@@ -146,7 +146,7 @@ def _unexplained(
 
 
 def _real_time(calls: Sequence[Call], applied: Applied) -> Iterator[str]:
-    """What returned before a call began is at an earlier or (for reads) the same revision."""
+    """Check that no call sees an older revision than a call that returned before it began."""
     answered = [c for c in calls if c.outcome == "ok" and not c.serializable]
     points = [(c.invoked_s, 1, n) for n, c in enumerate(answered)]
     points += [(c.returned_s, 0, n) for n, c in enumerate(answered)]

@@ -1,4 +1,4 @@
-"""What a watch promises: every event of interest once, in order, whole revisions, true progress."""
+"""Checks that watches get every matching event once, in order, and correct progress reports."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from raftstore.verify.model import affects
 
 @dataclass
 class Watched:
-    """What one watch asked for and got.
+    """One watch's request and the batches that it received.
 
-    `start` 0: from behind its first batch. Without `prev_kv` no previous version may come.
+    With `start` 0, the watch starts after its first batch. Without `prev_kv`, events must not have
+    a previous version.
     """
 
     key: bytes
@@ -27,7 +28,7 @@ class Watched:
 
     @property
     def last(self) -> int:
-        """Up to which revision it has been told everything; 0: nothing yet."""
+        """Return the revision up to which the watch is complete, or 0."""
         return self.batches[-1].revision if self.batches else 0
 
     def wants(self, event: Event) -> bool:
@@ -35,7 +36,7 @@ class Watched:
 
 
 def check(watched: Watched, applied: Applied, compacted_revision: int) -> list[str]:
-    """A previous version may be missing in events up to `compacted_revision`."""
+    """Check one watch. Events up to `compacted_revision` may lack their previous version."""
     batches = watched.batches
     if not batches:
         return []
@@ -54,7 +55,7 @@ def check(watched: Watched, applied: Applied, compacted_revision: int) -> list[s
 
 
 def check_current(watched: Watched, revision: int) -> list[str]:
-    """A watch of a store without faults knows all that happened until a moment ago."""
+    """Check that a watch of a store without faults has reached a recent revision."""
     if watched.last >= revision:
         return []
     return [f"watch of {watched.key!r} is at {watched.last}, long after revision {revision}"]

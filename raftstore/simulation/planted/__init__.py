@@ -1,4 +1,4 @@
-"""Bugs to plant: each breaks one rule, and the harness has to notice."""
+"""Planted bugs. Each breaks one rule, and the simulation must detect it."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ PLANTED: dict[str, Patch] = {
 
 @contextlib.contextmanager
 def planted(name: str) -> Iterator[None]:
-    """The bug is there while this is open."""
+    """Plant a bug for the duration of the context."""
     with PLANTED[name]():
         yield

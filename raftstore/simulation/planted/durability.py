@@ -1,4 +1,4 @@
-"""Bugs in what is on disk, and when it is."""
+"""Bugs in the content and the timing of disk writes."""
 
 from __future__ import annotations
 

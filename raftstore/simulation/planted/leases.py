@@ -1,4 +1,4 @@
-"""Bugs in when leases end."""
+"""Bugs in lease expiry."""
 
 from __future__ import annotations
 

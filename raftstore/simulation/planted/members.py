@@ -1,4 +1,4 @@
-"""Bugs in who counts."""
+"""Bugs in membership and quorums."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ def test_a_damaged_identity_is_refused_and_can_be_replaced(damage: int) -> None:
     DAMAGE[damage](data)
     file.truncate(0)
     file.write_at(0, bytes(data))
-    with pytest.raises(CorruptLog, match="whose folder"):
+    with pytest.raises(CorruptLog, match="owner is unknown"):
         begin(disk)
     again = BootstrapConfig("a", FOUNDERS, "token", assigned=(before.cluster, 99))
     assert begin(disk, again).member == 99

@@ -71,7 +71,7 @@ def test_a_history_that_keeps_every_promise_is_accepted(applied: Applied) -> Non
         (GOOD[1:], "revision 2 was made by no call"),
         ([*GOOD, dataclasses.replace(GOOD[0], client=3)], "revision 2 was made by"),
         ([_put(b"9", 9, 1.0)], "does not exist"),
-        ([dataclasses.replace(GOOD[0], outcome="failed", result=None)], "told as not applied"),
+        ([dataclasses.replace(GOOD[0], outcome="failed", result=None)], "reported as not applied"),
     ],
 )
 def test_an_answer_that_no_order_explains_is_reported(
