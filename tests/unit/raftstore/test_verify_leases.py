@@ -53,9 +53,9 @@ def test_a_revocation_may_end_it_before() -> None:
         (16.1, {"told": _told(13.0, 5)}, "untrue time to live"),
         (16.1, {"told": _told(16.05, 3)}, "untrue time to live"),
         (16.1, {"told": _told(17.0, 1)}, "untrue time to live"),
-        (16.1, {"told": _told(14.0, -1, 0)}, "told as gone"),
+        (16.1, {"told": _told(14.0, -1, 0)}, "reported as missing"),
         (16.1, {"told": _told(13.0, 4, 5)}, "untrue facts"),
-        (16.1, {"kept": [*HELD.kept, Asked(13.0, 13.1, None)]}, "told as expired"),
+        (16.1, {"kept": [*HELD.kept, Asked(13.0, 13.1, None)]}, "reported as expired"),
     ],
 )
 def test_a_lease_that_breaks_a_promise_is_reported(
