@@ -196,7 +196,7 @@ def test_with_a_member_down_only_that_one_can_be_removed(tmp_path: pathlib.Path)
         lost, needed = store.id(down), store.id(up)
         await store.stop(down)
         await asyncio.sleep(0.4)  # an election timeout: until then it counts as alive
-        with pytest.raises(UnhealthyCluster, match="does not answer"):
+        with pytest.raises(UnhealthyCluster, match="does not respond"):
             await client.member_add([free_address()], learner=True)
         with pytest.raises(UnhealthyCluster, match="1 of the 2"):
             await client.member_remove(needed)
