@@ -44,12 +44,12 @@ def install(directory: Path) -> dict[str, Path]:
         else:
             kubectl.unlink(missing_ok=True)
     directory.mkdir(parents=True, exist_ok=True)
-    for name, script in scripts.items():
-        path, content = directory / name, os.fsencode(script)
-        if not path.exists() or path.read_bytes() != content:
-            files.replace(path, content)
-        if not os.access(path, os.X_OK):
-            path.chmod(0o755)
+    with files.locked(directory):
+        for name, script in scripts.items():
+            path, content = directory / name, os.fsencode(script)
+            if not os.access(path, os.X_OK) or path.read_bytes() != content:
+                files.replace(path, content)
+                path.chmod(0o755)
     return {name: directory / name for name in VARIABLES if (directory / name).exists()}
 
 

@@ -12,6 +12,7 @@ import socket
 import ssl
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from patience import eventually, seconds
@@ -131,6 +132,7 @@ def test_the_api_server_follows_the_contract_and_keeps_its_data_when_killed(plan
         "Authorization": f"Bearer {plane.api('POST', path, {'spec': {}})[1]['status']['token']}"
     }
     kept = plane.create(MAPS, "kept")
+    assert "_raylet" not in Path(f"/proc/{server.pid}/maps").read_text()
     server.kill()
     server.wait()
 
