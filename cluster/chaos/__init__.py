@@ -1,5 +1,5 @@
-"""Experiments: faults on a running cluster, recorded load, and a verdict.
+"""Experiments: faults on a running cluster, a recorded load, and a verdict.
 
-Belongs here: what an Experiment says, how its targets are chosen, its actions, the load with the
-checker of its answers, and the report. Faults inside components are in `actors.injection`.
+This package holds the Experiment model, target selection, actions, the load generator with its
+consistency checker, and the report. Faults inside components are in `actors.injection`.
 """

@@ -1,8 +1,9 @@
-"""Whether answers of several servers are those of one: real-time order, snapshots, watches (pure).
+"""Checks that several API servers behave as one: real-time order, snapshots and watches. Pure.
 
-The truth is the store's own order of revisions. An answer must fit a revision between what was
-known to be written when its request began and what was surely not written when it came
-(linearizability, which revisions make easy to decide: Herlihy and Wing 1990).
+The reference is the store's own order of revisions. A response must match a revision between the
+latest one known to be written when the request began and the earliest one known to be unwritten
+when the response arrived. This is linearizability (Herlihy and Wing 1990), which revisions make
+easy to decide.
 """
 
 from __future__ import annotations
@@ -15,14 +16,14 @@ from cluster.chaos.history import WRITES, Call, Seen, Watched, Write
 
 
 def check(calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[Watched]) -> list[str]:
-    """Everything that is wrong, in words. `writes` are all there were, by revision."""
+    """Describe every violation. `writes` is the complete history, ordered by revision."""
     return [*_failures(calls), *wrong_answers(calls, writes, watched)]
 
 
 def wrong_answers(
     calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[Watched]
 ) -> list[str]:
-    """As `check`, where requests may fail: no server may have been there."""
+    """Like `check`, but allow failed requests, since no server may have been available."""
     truth, bounds = Truth(writes), Bounds(calls)
     found = list(_attributed(calls, writes))
     for call in calls:
@@ -36,7 +37,7 @@ def wrong_answers(
 
 
 class Truth:
-    """States by revision."""
+    """The state of the store at each revision."""
 
     def __init__(self, writes: Sequence[Write]) -> None:
         self.writes = list(writes)
@@ -46,7 +47,7 @@ class Truth:
             self._changes.setdefault(write.name, []).append(write)
 
     def at(self, name: str, revision: int) -> Write | None:
-        """The change of a name that is in force at a revision, None before its first."""
+        """Return the latest write to a name at a revision, or None before its first write."""
         changes = self._changes.get(name, [])
         position = bisect_right(changes, revision, key=lambda write: write.revision)
         return changes[position - 1] if position else None
@@ -56,21 +57,21 @@ class Truth:
         return write is not None and write.value is not None
 
     def within(self, name: str, low: int, high: float) -> list[bool]:
-        """Whether the name exists, in each state from `low` to `high`."""
+        """Return whether the name exists in each of its states from `low` to `high`."""
         changes = [w.value is not None for w in self.changes(name, low, high)]
         return [self.exists(name, low), *changes]
 
     def changes(self, name: str, low: int, high: float) -> list[Write]:
-        """Those after `low` and up to `high`."""
+        """Return the writes to a name after `low`, up to and including `high`."""
         return [w for w in self._changes.get(name, []) if low < w.revision <= high]
 
     def state(self, revision: int) -> dict[str, int]:
-        """The revision of each object that exists."""
+        """Return the modification revision of each object that exists at a revision."""
         found = {name: self.at(name, revision) for name in self._changes}
         return {n: w.revision for n, w in found.items() if w is not None and w.value is not None}
 
     def events(self, start: int, end: int) -> Iterator[Seen]:
-        """What a watch shows after `start`, up to `end`."""
+        """Yield the watch events after `start`, up to and including `end`."""
         low, high = bisect_right(self._revisions, start), bisect_right(self._revisions, end)
         for write in self.writes[low:high]:
             before = self.at(write.name, write.revision - 1)
@@ -86,7 +87,7 @@ def _shown(write: Write, value: str) -> tuple[str, int, str]:
 
 
 class Bounds:
-    """Between which revisions the store was at a time, as far as answers tell."""
+    """Lower and upper bounds on the store's revision at a given time, derived from responses."""
 
     def __init__(self, calls: Sequence[Call]) -> None:
         told = [call for call in calls if call.outcome == "ok" and call.revision]
@@ -101,16 +102,16 @@ class Bounds:
         self._ceilings = least[::-1]
 
     def floor(self, time_s: float) -> int:
-        """What had been acknowledged before."""
+        """Return the latest revision that was acknowledged before this time."""
         position = bisect_left(self._returned_s, time_s)
         return self._floors[position - 1] if position else 0
 
     def known(self, revision: int) -> str:
-        """By which answer it was known first. With a stale one that is the whole counterexample."""
+        """Name the response that first revealed a revision, to complete a stale-read report."""
         return f"was known by {self._told[bisect_left(self._floors, revision)]}"
 
     def ceiling(self, time_s: float) -> float:
-        """What was written by requests that began later was not there yet."""
+        """Return the highest possible revision at this time: later requests had not yet written."""
         position = bisect_right(self._invoked_s, time_s)
         return self._ceilings[position] - 1 if position < len(self._ceilings) else float("inf")
 
@@ -122,7 +123,7 @@ def _failures(calls: Sequence[Call]) -> Iterator[str]:
 
 
 def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]:
-    """Every value was written by the one call that may have written it, and once."""
+    """Check that every value was written once, by the only call that could have written it."""
     callers = {call.value: call for call in calls if call.verb in WRITES}
     seen: set[str] = set()
     for write in writes:
@@ -166,7 +167,7 @@ def _is_there(call: Call, truth: Truth) -> Iterator[str]:
 
 
 def _in_place(call: Call, truth: Truth) -> Iterator[str]:
-    """A write is made on what it was meant for."""
+    """Check that a write was applied to the state that it required."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
     made_on = f"was made on {before or 'nothing'}"
@@ -202,7 +203,7 @@ def _refused(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
 
 
 def _followed(watched: Watched, truth: Truth) -> Iterator[str]:
-    """Nothing missed, repeated, out of order or made up."""
+    """Check that a watch has no missing, repeated, reordered or spurious events."""
     yield from watched.restarts
     last = watched.start
     for seen in watched.seen:

@@ -1,4 +1,4 @@
-"""Two results side by side: of experiments, or of stress tests. Pure."""
+"""Compares two results of experiments or stress tests side by side. Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Row = dict[str, Any]
 
 
 def table(one: Row, other: Row) -> list[tuple[str, ...]]:
-    """Each figure that either has, with how many times the first one's value the other's is."""
+    """Return a row for each measurement in either result, with the ratio of `other` to `one`."""
     rows: list[tuple[str, ...]] = [("", one["started"], other["started"], "ratio")]
     rows.append(("verdict", one["verdict"], other["verdict"], ""))
     for name in one["figures"] | other["figures"]:
@@ -19,7 +19,7 @@ def table(one: Row, other: Row) -> list[tuple[str, ...]]:
 
 
 def _words(name: str) -> str:
-    """`longestOutageSeconds`: longest outage seconds."""
+    """Convert `longestOutageSeconds` to "longest outage seconds"."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", " ", name).lower()
 
 

@@ -46,7 +46,7 @@ def _is_drained(node: Object) -> bool:
 
 
 def has_to_go(pod: Object) -> bool:
-    """Pods of DaemonSets and static ones stay, and what has ended does not matter."""
+    """Return whether a drain evicts this pod. DaemonSet, static and finished pods are skipped."""
     owners = pod["metadata"].get("ownerReferences") or ()
     if any(owner.get("kind") == "DaemonSet" and owner.get("controller") for owner in owners):
         return False
@@ -55,7 +55,7 @@ def has_to_go(pod: Object) -> bool:
 
 
 async def _evict(client: Client, pod: Object, for_s: float) -> None:
-    """A pod that its budget keeps all the time stays."""
+    """Evict a pod, giving up if its disruption budget blocks that for all of `for_s`."""
     try:
         async with asyncio.timeout(for_s):
             while not await _evicted(client, pod):  # noqa: ASYNC110 - asks the API each time

@@ -40,7 +40,9 @@ class PodSelector:
 
 @dataclass(frozen=True)
 class Target:
-    """Components by kind, name or zone, or pods; `count` and `percent` choose among them."""
+    """Selects pods, or components by kind, name or zone. `count` and `percent` sample the
+    matches.
+    """
 
     kind: str = ""
     name: str = ""

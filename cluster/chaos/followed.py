@@ -1,4 +1,4 @@
-"""What the store itself writes below a prefix, followed revision by revision."""
+"""Watches all writes below a key prefix directly in the store, revision by revision."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ASK_S = 0.1
 
 
 class Followed:
-    """`note` is told of every batch of events, in order."""
+    """A store watch that calls `note` with every batch of events, in order."""
 
     def __init__(
         self, client: StoreClient, prefix: bytes, note: Callable[[WatchBatch], None]
@@ -24,11 +24,11 @@ class Followed:
         self._reached = 0
 
     async def newest(self) -> int:
-        """The store's revision. Raises StoreError."""
+        """Return the store's current revision. Raises StoreError."""
         return (await self._client.range(*self._range, count_only=True)).revision
 
     def start(self, revision: int) -> None:
-        """With the first revision after this one."""
+        """Start watching from the first revision after `revision`."""
         self._tasks.run("store's writes", self._follow(revision + 1))
 
     async def _follow(self, revision: int) -> None:
@@ -37,7 +37,7 @@ class Followed:
             self._reached = max(self._reached, batch.revision)
 
     async def complete(self) -> None:
-        """Until `note` knows all writes that were made before. Raises StoreError."""
+        """Wait until `note` has received all writes made before this call. Raises StoreError."""
         newest = await self.newest()
         while self._reached < newest:
             await self._client.request_progress()

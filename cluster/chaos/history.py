@@ -1,4 +1,4 @@
-"""What clients of several API servers asked and were told, and when; and what was written."""
+"""The recorded history: timed API requests and responses, watch events and store writes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ WRITES = frozenset({"create", "update", "patch", "delete"})
 
 
 class Write(NamedTuple):
-    """One revision of the store, as the store itself tells; `value` None is a deletion."""
+    """One revision as reported by the store. A `value` of None is a deletion."""
 
     revision: int
     name: str
@@ -21,7 +21,7 @@ class Write(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """One event of a watch."""
+    """One watch event."""
 
     type: str
     name: str
@@ -34,10 +34,11 @@ class Seen(NamedTuple):
 
 @dataclass
 class Call:
-    """One request. `unknown` (and `open`): it may have been applied, once, at any later time.
+    """One request and its outcome.
 
-    `refused`: the answer is that it cannot be done (`detail`: the reason). `failed`: it should
-    have been answered, for servers were there. `basis`: the revision that an update insists on.
+    `unknown` and `open` mean that it may be applied, once, at any later time. `refused` means that
+    the server rejected it, with the reason in `detail`. `failed` means that it got no response
+    although servers were available. `basis` is the revision that an update requires.
     """
 
     verb: str
@@ -50,23 +51,23 @@ class Call:
     outcome: Outcome = "open"
     detail: str = ""
     revision: int = 0
-    """Of the object that was written or read, or of the list."""
+    """The revision of the object that was written or read, or of the list."""
     found: dict[str, int] = field(default_factory=dict)
-    """What a list holds: revisions by name."""
+    """The result of a list: revisions by object name."""
 
     def __str__(self) -> str:
         where = f" at {self.server}" if self.server else ""
         return f"{self.verb} {self.name}{where} ({self.invoked_s:.3f} to {self.returned_s:.3f} s)"
 
     def since(self, begun_s: float) -> Call:
-        """With its times counted from then."""
+        """Return a copy whose times are relative to `begun_s`."""
         invoked_s, returned_s = self.invoked_s - begun_s, self.returned_s - begun_s
         return replace(self, invoked_s=invoked_s, returned_s=returned_s)
 
 
 @dataclass
 class Watched:
-    """One client that follows everything after `start`, over as many streams as it takes."""
+    """The events that one client saw after revision `start`, across all its watch streams."""
 
     start: int
     seen: list[Seen] = field(default_factory=list)
@@ -74,7 +75,7 @@ class Watched:
     """The revision of the last bookmark."""
     streams: int = 0
     restarts: list[str] = field(default_factory=list)
-    """Why it had to list anew, which no fault here is a reason for."""
+    """The reasons for each relist. No injected fault justifies one."""
 
     @property
     def reached(self) -> int:

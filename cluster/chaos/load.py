@@ -1,4 +1,4 @@
-"""Clients of several API servers that use one collection together, and note all that they see."""
+"""Concurrent clients that use one collection through several API servers and record the results."""
 
 from __future__ import annotations
 
@@ -28,23 +28,23 @@ EXPECTED = {
     "get": {"NotFound"},
     "list": set[str](),
 }
-"""Answers that are no failure."""
+"""Error responses that are expected and do not count as failures."""
 CALLS_A_CLIENT = 40
-"""Then a worker begins anew with a client that prefers another server."""
+"""After this many calls, a worker switches to a new client that prefers another server."""
 THINK_S = (0.0, 0.02)
 SHORTEST_PAUSE_S = 0.001
 PINNED_EVERY_S = 0.1
 QUIET_S = 3.0
-"""Open a watch at another server after this time without events, while others write."""
+"""Move a watch to another server after this long without events while other clients write."""
 STREAM_S = (2, 5)
 AWAY_S = 3.0
-"""How long a watcher hears nothing between two streams, at most."""
+"""Maximum pause of a watcher between two streams."""
 
 NewClient = Callable[[], Client]
 
 
 class Load:
-    """Spawn `work`, `read_at` and `watch` as tasks; they end by cancellation only."""
+    """The load generator. Run `work`, `read_at` and `watch` as tasks, and cancel them to stop."""
 
     def __init__(
         self,
@@ -54,9 +54,12 @@ class Load:
         writes_per_s: float = 0.0,
         namespace: str = NAMESPACE,
     ) -> None:
-        """`new_client`: one that knows all servers, and prefers any of them. `think_s`: how long
-        a worker waits between requests, at least and at most. With `writes_per_s` they wait only
-        while more writes than that were acknowledged."""
+        """Configure the load.
+
+        `new_client` returns a client that knows all servers and prefers a random one. `think_s` is
+        the minimum and maximum pause between a worker's requests. With `writes_per_s`, workers
+        pause only while acknowledged writes exceed that rate.
+        """
         self._think_s, self._writes_per_s, self._acknowledged = think_s, writes_per_s, 0
         self.calls: list[Call] = []
         self.watched: list[Watched] = []
@@ -66,7 +69,7 @@ class Load:
     # ---- workers
 
     async def work(self) -> None:
-        """One request after the other, of all kinds."""
+        """Send requests with random verbs, one at a time."""
         while True:
             client = self._new_client()
             try:
@@ -119,7 +122,7 @@ class Load:
         return await client.list(RESOURCE, self._namespace)
 
     async def _note(self, call: Call, send: Callable[[], Awaitable[Object]]) -> Object | None:
-        """Record the call and its outcome; the answer, if there was a good one."""
+        """Record the call and its outcome. Return the response if the call succeeded."""
         self.calls.append(call)
         answer = await noted(call, send, EXPECTED[call.verb])
         if answer is not None:
@@ -130,18 +133,18 @@ class Load:
     # ---- readers that stay with one server
 
     async def read_at(self, name: str, client: Client) -> None:
-        """Lists at one server, also while it is broken: what it answers then must be true too."""
+        """List repeatedly at one server. Its responses must be correct even during a fault."""
         while True:
             call = Call("list", "*", time.monotonic(), server=name)
             await self._note(call, lambda: client.list(RESOURCE, self._namespace))
             if call.outcome == "failed":
-                call.outcome = "open"  # it is this server that was broken
+                call.outcome = "open"  # This server may be the target of a fault.
             await asyncio.sleep(PINNED_EVERY_S)
 
     # ---- watchers
 
     async def watch(self) -> None:
-        """List once, then follow over many streams at all servers."""
+        """List once, then watch through many streams across all servers."""
         watched = await self._begin()
         self.watched.append(watched)
         while True:
@@ -149,9 +152,9 @@ class Load:
             try:
                 await self._follow(client, watched)
             except (ClientError, TimeoutError):
-                pass  # the next server
+                pass  # Try the next server.
             except ApiError as error:
-                if error.code != 503:  # a server that is only just starting
+                if error.code != 503:  # 503 comes from a server that is still starting.
                     watched.restarts.append(f"at {watched.reached}: {error.code} {error}")
                 await asyncio.sleep(QUIET_S)
             finally:
@@ -165,7 +168,7 @@ class Load:
                 page = await client.list(RESOURCE, self._namespace)
                 return Watched(int(page["metadata"]["resourceVersion"]))
             except (ApiError, ClientError):
-                await asyncio.sleep(QUIET_S)  # a fault came first
+                await asyncio.sleep(QUIET_S)  # A fault interrupted the list.
             finally:
                 await client.close()
 
@@ -190,7 +193,7 @@ class Load:
 
 
 def _fill(call: Call, answer: Object) -> None:
-    """What the answer says."""
+    """Copy the revision and content of a response into the call."""
     if call.verb == "list":
         call.revision = int(answer["metadata"]["resourceVersion"])
         items = [item["metadata"] for item in answer["items"]]

@@ -1,5 +1,8 @@
-"""Asks each member of the store itself: whoever answers must know the newest revision, and at the
-end all must hold the same."""
+"""Queries each store member directly.
+
+A member that responds must know the latest revision, and all members must hold the same data at the
+end.
+"""
 
 from __future__ import annotations
 
@@ -17,16 +20,16 @@ from raftstore.verify import hashes
 
 ASKED_S = 0.05
 ANSWER_S = 10.0
-"""Longer than pauses: who comes back must not answer with what it knew before."""
+"""Longer than any injected pause, to catch a resumed member that responds with stale data."""
 BEHIND_S = 5.0
 NEWEST = Range(b"\0", count_only=True)
 
 
 class Members:
-    """`calls`: the questions that were answered, and how."""
+    """Probes the store members. `calls` records the reads that got a response."""
 
     def __init__(self, store: StoreClient, places: Mapping[str, str]) -> None:
-        """`places`: where each one answers, by name."""
+        """`places` maps member names to client addresses."""
         self._store, self._places = store, places
         self.calls: list[Call] = []
 
@@ -35,7 +38,7 @@ class Members:
             tasks.run("member", self._keep_asking(name, tasks), name)
 
     async def _keep_asking(self, name: str, tasks: Tasks) -> None:
-        """Also while it stands still: what it says then, it must not say of an older state."""
+        """Keep querying a member, even while it is paused: late responses must not be stale."""
         async with self._store.member(self._places[name], ANSWER_S) as member:
             while True:
                 tasks.run("question", self._ask(name, member), name)
@@ -45,13 +48,13 @@ class Members:
         call = Call("revision", "*", time.monotonic(), server=name)
         try:
             found = await member.execute(NEWEST, serializable=False)
-        except StoreError:  # it does not lead, or is being broken
+        except StoreError:  # The member is not the leader, or is under a fault.
             return
         call.returned_s, call.outcome, call.revision = time.monotonic(), "ok", found.revision
         self.calls.append(call)
 
     async def differences(self) -> list[str]:
-        """What members that answer do not agree on. Raises StoreError if none leads."""
+        """Describe where the reachable members disagree. Raises StoreError without a leader."""
         newest = (await self._store.execute(NEWEST)).revision
         told, behind = [], []
         for name in self._places:
@@ -64,7 +67,7 @@ class Members:
         return [*behind, *hashes.check(told)]
 
     async def _hash(self, name: str, revision: int) -> HashKv:
-        """Once it knows the revision, which takes a moment."""
+        """Return a member's hash at a revision, waiting briefly for it to reach that revision."""
         until_s = time.monotonic() + BEHIND_S
         async with self._store.member(self._places[name], ANSWER_S) as member:
             while True:

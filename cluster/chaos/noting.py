@@ -1,4 +1,4 @@
-"""Sends a request, and notes in its `Call` what became of it."""
+"""Sends a request and records the outcome in its `Call`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from cluster.machinery.status import ApiError
 async def noted(
     call: Call, send: Callable[[], Awaitable[Object]], expected: Container[str]
 ) -> Object | None:
-    """The answer, if there was a good one. `expected`: reasons of refusals that are no failure."""
+    """Return the response on success. `expected` lists the rejection reasons that are not
+    failures.
+    """
     try:
         answer = await send()
     except UnknownOutcome as error:

@@ -1,11 +1,11 @@
-"""Partitions in which everybody still reaches somebody: who cannot reach whom. Pure."""
+"""Computes the links to cut for partial partitions, which isolate no component. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 FEWEST = {"Bridge": 3, "Ring": 4}
-"""With fewer components there is no link to cut."""
+"""Minimum number of components. With fewer, there is no link to cut."""
 
 
 def cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
@@ -13,14 +13,14 @@ def cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
 
 
 def _bridge(names: Sequence[str]) -> dict[str, list[str]]:
-    """Two halves, and one in the middle that reaches both."""
+    """Separate two halves, leaving one component in the middle that reaches both."""
     middle = len(names) // 2
     left, right = [*names[:middle]], [*names[middle + 1 :]]
     return dict.fromkeys(left, right) | dict.fromkeys(right, left)
 
 
 def _ring(names: Sequence[str]) -> dict[str, list[str]]:
-    """Each reaches a majority, its nearest neighbours, and no two reach the same one."""
+    """Let each component reach only its nearest neighbours, a different majority for each."""
     count = len(names)
     near = (count // 2 + 1) // 2
     return {

@@ -1,6 +1,6 @@
-"""Pods of an experiment: a Deployment behind a Service, of which one after the other is replaced.
+"""The pod load of an experiment: a Deployment behind a Service, with pods replaced one by one.
 
-So schedulers, controllers, kubelets, proxies and the cluster's DNS have work while others fail.
+This keeps schedulers, controllers, kubelets, proxies and cluster DNS busy during faults.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # PID 1 has no default handler.
 http.server.ThreadingHTTPServer((os.environ["POD_IP"], {PORT}), Handler).serve_forever()
 """
-"""Answers with 200 if the pod can look up its own Service."""
+"""Responds with 200 if the pod can resolve its own Service."""
 
 
 class Pods:
@@ -79,7 +79,7 @@ class Pods:
                 await self._delete_one()
 
     async def _delete_one(self) -> None:
-        """One that is ready: a pod that is stuck has to stay, or it would hide what went wrong."""
+        """Delete a ready pod. Deleting a stuck pod would hide the problem."""
         found = await self._client.list("pods", self._namespace, label_selector=f"app={NAME}")
         alive = [p for p in found["items"] if not p["metadata"].get("deletionTimestamp")]
         ready = sorted(meta.name(pod) for pod in alive if meta.condition_is(pod, "Ready"))

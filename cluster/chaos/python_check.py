@@ -1,6 +1,6 @@
 """Calls the function of a `python` check: `python -m cluster.chaos.python_check FILE:FUNCTION`.
 
-It has a process of its own, so that it can be ended when its time is up.
+The check runs in its own process so that it can be killed on timeout.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import sys
 
 
 def problem(place: str) -> str | None:
-    """None if the check holds."""
+    """Run the check and describe its failure, or return None if it passes."""
     file, _, name = place.rpartition(":")
     sys.path.insert(0, os.path.dirname(file))
     function = runpy.run_path(file).get(name)

@@ -1,23 +1,23 @@
-"""How soon after the last fault every component was ready and led again. Pure."""
+"""Measures the time from the last fault until all components are ready and have leaders. Pure."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 TOLD_S = 2.0
-"""Within this time the supervisor has published what a fault did."""
+"""Maximum delay until the supervisor publishes the effect of a fault."""
 
 
 @dataclass
 class Recovery:
-    """Times are seconds of the monotonic clock."""
+    """Tracks the recovery time. Times are in seconds on the monotonic clock."""
 
     faults_end_s: float = 0.0
     _whole_since_s: float | None = None
     _took_s: float | None = None
 
     def faults_end(self, at_s: float) -> None:
-        """It has to recover anew."""
+        """Restart the measurement from `at_s`."""
         self.faults_end_s, self._took_s = at_s, None
 
     def note(self, now_s: float, *, whole: bool) -> None:
@@ -31,5 +31,5 @@ class Recovery:
 
     @property
     def took_s(self) -> float | None:
-        """Until it was whole for the first time; None unless it is whole now."""
+        """The time until the cluster was first healthy again, or None if it is unhealthy now."""
         return None if self._whole_since_s is None else self._took_s

@@ -1,4 +1,4 @@
-"""Which components or pods a fault hits, chosen from what runs now. Pure."""
+"""Selects the components or pods that a fault targets from those running now. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.chaos.experiment import Target
 from cluster.machinery.meta import Object
 
 Picture = Mapping[str, Mapping[str, Any]]
-"""What the supervisor publishes: components by name."""
+"""The component statuses that the supervisor publishes, by name."""
 LED = ("store", "scheduler", "controller-manager")
 
 
@@ -32,13 +32,13 @@ def new_leader(picture: Picture, kind: str, known: str | None) -> str | None:
 
 
 def is_whole(picture: Picture) -> bool:
-    """Every component is ready, and each kind that has a leader has one now."""
+    """Return whether all components are ready and each kind that elects a leader has one."""
     ready = bool(picture) and all(entry["ready"] for entry in picture.values())
     return ready and all(leader(picture, kind) for kind in LED)
 
 
 def restarted(picture: Picture, pids: dict[str, int]) -> list[str]:
-    """Who has another process than in `pids`, which is brought up to date."""
+    """Return the components whose PID differs from `pids`, and update `pids`."""
     now = {name: entry["pid"] for name, entry in picture.items() if entry.get("pid")}
     changed = [name for name, pid in now.items() if pids.get(name, pid) != pid]
     pids.update(now)
@@ -46,8 +46,10 @@ def restarted(picture: Picture, pids: dict[str, int]) -> list[str]:
 
 
 def fitting(target: Target, picture: Picture, zones: Mapping[str, str]) -> list[str]:
-    """All components that a target may mean. Empty if nothing fits now, such as the leader during
-    an election. `zones`: see there."""
+    """Return all components that match a target. For `zones`, see the function of that name.
+
+    The result is empty if nothing matches now, such as the leader during an election.
+    """
     found = [name for name, entry in picture.items() if target.kind in ("", entry["kind"])]
     if target.name:
         found = [name for name in found if name == target.name]
@@ -94,7 +96,7 @@ def told(hit: Sequence[str], problem: str) -> str:
 
 
 def by_machine(picture: Picture) -> list[set[str]]:
-    """The components of each."""
+    """Group the components by host."""
     found: dict[str, set[str]] = {}
     for name, entry in picture.items():
         found.setdefault(entry.get("host", ""), set()).add(name)
@@ -102,7 +104,7 @@ def by_machine(picture: Picture) -> list[set[str]]:
 
 
 def zones(picture: Picture, of_nodes: Mapping[str, str]) -> dict[str, str]:
-    """By component: that of a node is its own, that of others is that of all nodes beside them."""
+    """Return each component's zone: a node's own, or else the zone shared by its host's nodes."""
     found: dict[str, str] = {}
     for beside in by_machine(picture):
         there = {of_nodes[name] for name in beside if name in of_nodes}

@@ -1,4 +1,4 @@
-"""Whether the cluster keeps its promises to workloads while an experiment runs."""
+"""Checks the cluster's guarantees to workloads while an experiment runs."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ from raftstore.types import KeyValue, WatchBatch
 
 ROOT, END = b"/registry/", b"/registry0"
 UNCHECKED = (b"/registry/events/", b"/registry/events.k8s.io/", b"/registry/coordination.k8s.io/")
-"""There are many of these, and nothing is promised about them."""
+"""High-volume resources that no invariant covers."""
 ENDLESS = ("batch/jobs/",)
-"""What may run for as long as it likes."""
+"""Resources that may run indefinitely without settling."""
 BUSY_S = 30.0
-"""How long a controller may take for two requests while others are broken."""
+"""How long a controller may take for two requests while other components are under faults."""
 PAGE = 500
 BROKEN_MAX = 50
 
 
 class _Anyone(set[str]):
-    """Who deleted something is not known, so controllers are not blamed for it."""
+    """Matches every UID: who deleted an object is unknown, so controllers are not blamed."""
 
     def __contains__(self, _: object) -> bool:
         return True
 
 
 class WorkloadChecks:
-    """By the store's own revisions, from `start` on."""
+    """Checks workload invariants at every store revision after `start`."""
 
     def __init__(
         self, client: StoreClient, load_namespace: str = "", judged: Collection[str] | None = None
@@ -82,7 +82,9 @@ class WorkloadChecks:
                 self.lives.note(change, self._history)
 
     def unsettled(self) -> Iterator[str]:
-        """What is not as it was asked for, and was so when the experiment began."""
+        """Yield the objects that are not in their desired state but were when the experiment
+        began.
+        """
         for key, problem in quiet.problems(self._history):
             is_new = key not in self._unsettled_before
             if is_new and self._is_judged(key) and not key.startswith(ENDLESS):
@@ -105,7 +107,7 @@ class WorkloadChecks:
                 yield f"{key}: was deleted, and has no controller that would replace it"
 
     async def complete(self) -> None:
-        """Until everything that was written before is checked. Raises StoreError."""
+        """Wait until all earlier writes have been checked. Raises StoreError."""
         await self._followed.complete()
 
     async def stop(self) -> None:

@@ -12,7 +12,7 @@ from raftstore.types import WatchBatch
 
 
 class WriteHistory:
-    """Every write to the objects of the load, from `start` on."""
+    """Records every write to the load's objects after `start`."""
 
     def __init__(self, client: StoreClient, namespace: str) -> None:
         self._prefix = f"/registry/configmaps/{namespace}/".encode()
@@ -30,7 +30,7 @@ class WriteHistory:
                 self._writes.append(Write(event.kv.mod_revision, name, value))
 
     async def complete(self) -> list[Write]:
-        """All writes until now. Raises StoreError if the store does not tell."""
+        """Return all writes so far. Raises StoreError if the store is unavailable."""
         await self._followed.complete()
         return self._writes
 

@@ -1,5 +1,5 @@
-"""The `raykube` command: one file per verb.
+"""The `raykube` command, with one module per subcommand.
 
-Belongs here: talking to a person. Does not belong here: anything that a cluster does while nobody
-watches. Nothing heavy is imported until a verb needs it, so that `--help` answers at once.
+This package holds user interaction. Work that a cluster does unattended belongs elsewhere. Heavy
+modules are imported only when a subcommand needs them, so that `--help` is fast.
 """

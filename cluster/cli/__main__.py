@@ -1,4 +1,4 @@
-"""`python -m cluster.cli` is `raykube`."""
+"""Runs `raykube` as `python -m cluster.cli`."""
 
 from cluster.cli.main import main
 

@@ -39,7 +39,7 @@ def _controllers(cluster: compose.ClusterSpec) -> list[ActorSpec]:
 
 
 def _renewed(growth: compose.Growth, old: ActorSpec) -> ActorSpec:
-    """With today's certificates, at the port that it had."""
+    """Rebuild a node's actor spec with new certificates and its previous port."""
     index, machine = int(old.name.rpartition("-")[2]), Machine.pinned(old.host)
     port = int(old.components[0].config["port"])
     return growth.node(index, machine, {}, dict.fromkeys(growth.usual_ports(index, machine), port))

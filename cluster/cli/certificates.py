@@ -1,4 +1,4 @@
-"""`raykube certificates`: its options. `renewal` does the work."""
+"""Options of `raykube certificates`. The implementation is in `renewal`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def certificates() -> None:
 @certificates.command(name="list", epilog=EXIT_CODES)
 @of_cluster
 def list_(name: str) -> None:
-    """List every certificate in the cluster's folder, the one that expires first on top."""
+    """List the certificates in the cluster directory, ordered by expiry date."""
     from cluster.cli import renewal
 
     renewal.show(name)
@@ -29,7 +29,7 @@ def list_(name: str) -> None:
 @click.option("--all", "everything", is_flag=True, help="Renew every certificate.")
 @QUIET
 def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
-    """Renew certificates, and restart the components that use them, one after another."""
+    """Renew certificates and restart the components that use them, one at a time."""
     from cluster.cli import renewal
 
     renewal.renew(name, within_days, everything, quiet)

@@ -27,9 +27,11 @@ def chaos() -> None:
 @chaos.command("run", epilog=EXIT_CODES)
 @of_cluster
 @click.argument("experiment")
-@click.option("--duration", metavar="DURATION", help="Instead of the experiment's own: 90s, 10m.")
-@click.option("--writes", type=PerSecond(), help="Acknowledged writes of the load: 50/s.")
-@click.option("--seed", type=int, help="Choose the same targets as a run before.")
+@click.option(
+    "--duration", metavar="DURATION", help="Override the experiment's duration: 90s, 10m."
+)
+@click.option("--writes", type=PerSecond(), help="Rate of acknowledged writes in the load: 50/s.")
+@click.option("--seed", type=int, help="Select the same targets as an earlier run.")
 @click.option("--dry-run", is_flag=True, help="Show the targets of each fault; inject nothing.")
 @click.option("--baseline", is_flag=True, help="Run the load and the checks without the faults.")
 @click.option("--repeat", type=click.IntRange(1, 1000), default=1, metavar="N",
@@ -48,13 +50,14 @@ def run(**options: Any) -> None:
 
 @chaos.command("simulate", epilog=EXIT_CODES)
 @click.argument("experiment")
-@click.option("--seeds", default="1..10", show_default=True, help="FIRST..LAST, or one.")
+@click.option("--seeds", default="1..10", show_default=True, help="FIRST..LAST, or one seed.")
 def simulate(**options: Any) -> None:
     """Run EXPERIMENT on a simulated cluster, once for each seed; no cluster is needed.
 
-    The faults hit real components on simulated hosts, links and disks. A minute takes about 10 s,
-    and a seed replays exactly. Checks and objectives cannot be simulated, so an experiment that has
-    any is Undecided at best. The exit code is 1 unless every seed passed.
+    Faults are injected into real components on simulated hosts, links and disks. One simulated
+    minute takes about 10 s, and a seed replays exactly. Checks and objectives cannot be simulated,
+    so the best verdict for an experiment that has any is Undecided. The exit code is 1 unless every
+    seed passed.
     """
     _run("simulate", **options)
 
@@ -62,14 +65,14 @@ def simulate(**options: Any) -> None:
 @chaos.command("list")
 @OUTPUT
 def list_(**options: Any) -> None:
-    """List the experiments that come with raykube."""
+    """List the built-in experiments."""
     _run("list_catalogue", **options)
 
 
 @chaos.command("show")
 @click.argument("experiment")
 def show(**options: Any) -> None:
-    """Print an experiment that comes with raykube, to start one of your own."""
+    """Print a built-in experiment, for example as a template for your own."""
     _run("show", **options)
 
 

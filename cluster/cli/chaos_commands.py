@@ -156,7 +156,7 @@ def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -
 
 
 def simulate(experiment: str, seeds: str) -> None:
-    """Raises CommandError unless all seeds passed."""
+    """Simulate the experiment for each seed. Raises CommandError unless all seeds passed."""
     file = files.find(experiment)
     if ignored := experiments.not_simulated(files.read(file)):
         click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)

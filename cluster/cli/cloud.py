@@ -1,4 +1,4 @@
-"""`raykube up --cloud-provider` and `--load-balancer-pool`, checked before anything is started."""
+"""Validates `raykube up --cloud-provider` and `--load-balancer-pool` before the cluster starts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cluster.machinery import address_pools
 
 
 def provider(option: str, ray_address: str) -> str:
-    """For the cluster's specification. Raises CommandError."""
+    """Resolve `--cloud-provider` to its value in the cluster spec. Raises CommandError."""
     if option == "auto":
         return "ray" if ray_address else "local"
     if option == "none":
@@ -28,7 +28,7 @@ def provider(option: str, ray_address: str) -> str:
 
 
 def pool(option: str) -> str:
-    """Raises CommandError for what are no addresses."""
+    """Validate the load balancer pool. Raises CommandError for invalid addresses."""
     try:
         if option:
             address_pools.networks(option)

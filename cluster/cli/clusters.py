@@ -1,4 +1,4 @@
-"""The clusters of this user: names, folders and free addresses on this machine."""
+"""The current user's clusters: their names, directories and address ranges on this host."""
 
 from __future__ import annotations
 
@@ -20,16 +20,19 @@ from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ra
 from cluster.netfilter import machine_routes
 
 _LEFT_S = 5.0
-"""How long the processes of a stopped cluster may take to end."""
-NETWORKS = range(16, 126, 2)  # 127.A and 127.(A+1); 127.0 and its neighbours belong to others
+"""How long the processes of a stopped cluster may take to exit."""
+# A cluster uses 127.A and 127.(A+1). Ranges near 127.0 are left to other programs.
+NETWORKS = range(16, 126, 2)
 ADDRESSES = "RAYKUBE_ADDRESSES"
-"""In the environment: what is free outside, for a command inside namespaces (see `rootless`)."""
+"""Environment variable that passes the host's free network and port to a command that runs inside
+namespaces (see `rootless`).
+"""
 FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
 NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
 
 
 def home() -> Path:
-    """`$RAYKUBE_HOME`, or `~/.raykube`."""
+    """Return `$RAYKUBE_HOME`, or `~/.raykube` by default."""
     return Path(os.environ.get("RAYKUBE_HOME") or Path.home() / ".raykube")
 
 
@@ -49,9 +52,10 @@ def replicated_names() -> list[str]:
 
 
 def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec:
-    """Reserve a name and two /16s of 127.0.0.0/8, and make the folder. Raises CommandError.
+    """Reserve a name and two /16 ranges of 127.0.0.0/8, and create the cluster directory.
 
-    Where pods have networks of their own, the same two of 10.0.0.0/8 are reserved, too.
+    If pods have their own networks, the same two ranges of 10.0.0.0/8 are also reserved. Raises
+    CommandError.
     """
     if not NAME.fullmatch(name):
         raise CommandError(
@@ -81,20 +85,20 @@ def exists_error(name: str) -> CommandError:
 
 
 def save(cluster: ClusterSpec) -> ClusterSpec:
-    """What `load` finds from now on."""
+    """Write the cluster spec to the cluster directory."""
     spec_file.write(cluster)
     return cluster
 
 
 def forget(name: str) -> None:
-    """Remove the folder, and the home with the last one."""
+    """Remove the cluster directory, and the home directory if it is then empty."""
     shutil.rmtree(folder(name))
-    with contextlib.suppress(OSError):  # other clusters are in it
+    with contextlib.suppress(OSError):  # It contains other clusters.
         home().rmdir()
 
 
 def load(name: str) -> ClusterSpec:
-    """Raises CommandError if there is no such cluster."""
+    """Read a cluster's spec. Raises CommandError if there is no such cluster."""
     try:
         return spec_file.read(folder(name))
     except FileNotFoundError:
@@ -131,8 +135,10 @@ def _locked() -> Iterator[None]:
 
 
 def free_addresses(*, below_10: bool) -> tuple[int, int]:
-    """A network, and a port for its API servers. Nobody on this machine uses them, nor will until
-    this command ends. Raises CommandError."""
+    """Return a free network and a free API server port on this host. Raises CommandError.
+
+    Both stay reserved until this command exits.
+    """
     if given := os.environ.get(ADDRESSES):
         network, port = map(int, given.split())
         return network, port
@@ -159,7 +165,7 @@ def _free_network(*, below_10: bool) -> int:
 
 
 def reserve(cluster: ClusterSpec) -> None:
-    """The addresses of a cluster that is about to start again. Raises CommandError."""
+    """Reserve the network of a cluster that is about to restart. Raises CommandError."""
     if not _reserve(cluster.network):
         raise CommandError(
             f"another command is starting a cluster at the addresses of {cluster.name}",
@@ -169,7 +175,7 @@ def reserve(cluster: ClusterSpec) -> None:
 
 
 def check_addresses(cluster: ClusterSpec) -> None:
-    """Of a cluster nothing of which runs. Raises CommandError if somebody else listens there."""
+    """Raise CommandError if another process listens on a stopped cluster's addresses."""
     deadline_s = time.monotonic() + _LEFT_S
     while _in_use(cluster.network):
         if time.monotonic() < deadline_s:
@@ -183,13 +189,13 @@ def check_addresses(cluster: ClusterSpec) -> None:
 
 
 _reservations: list[socket.socket] = []
-"""Kept until this command ends: by then the cluster listens, or has failed."""
+"""Held until this command exits. By then the cluster is listening or has failed."""
 
 
 def _reserve(network: int) -> bool:
-    """Whether no other `up` on this machine is about to use it, from whatever home.
+    """Reserve a network against any concurrent `up` on this host. Return whether that succeeded.
 
-    Ray itself would not notice: its head shares its port with another one that asks for it.
+    Ray would not detect the conflict: two Ray heads can share one port.
     """
     reservation = socket.socket(socket.AF_UNIX)
     try:
@@ -202,6 +208,6 @@ def _reserve(network: int) -> bool:
 
 
 def _in_use(network: int) -> bool:
-    """Another user's cluster, or anything else, listens where our Ray head would."""
+    """Return whether any process listens on the Ray head address of this network."""
     host, _, port = ray_address(network).rpartition(":")
     return not ports.is_free(host, int(port))

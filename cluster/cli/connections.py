@@ -1,4 +1,4 @@
-"""Writes what clients need: the kubeconfig, and addresses and certificates of the store."""
+"""Writes the client files: the kubeconfig, and the store's addresses and certificates."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.cli import kubeconfig
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """In the cluster's folder."""
+    """Write all client files to the cluster directory."""
     config = kubeconfig.build(
         cluster.name, plan.url(cluster), plan.authority.certificate, plan.admin
     )
@@ -22,14 +22,14 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
 
 
 def _save_store_client(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """What `raykube store` and etcdctl reach the store with."""
+    """Write the credentials and addresses that `raykube store` and etcdctl use."""
     for ending, content in (("crt", plan.store_client.certificate), ("key", plan.store_client.key)):
         files.replace(Path(cluster.path("pki", f"store-client.{ending}")), content)
     save_members(cluster, plan)
 
 
 def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """Where the store's members are."""
+    """Write the addresses of the store members."""
     members = plan.layout.members
     ports = compose.PEER_PORT, compose.CLIENT_PORT
     places = {m.name: [compose.store_address(members, m, port) for port in ports] for m in members}
@@ -37,7 +37,7 @@ def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
 
 
 def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
-    """What etcdctl reads from the environment: `. FOLDER/etcd.env`."""
+    """Write etcdctl's environment variables, for use as `. DIRECTORY/etcd.env`."""
     paths = {
         "ETCDCTL_CACERT": "ca.crt",
         "ETCDCTL_CERT": "store-client.crt",
@@ -49,7 +49,7 @@ def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> 
 
 
 def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
-    """Where kubectl finds it: a file of its own, or merged into the person's."""
+    """Write the kubeconfig to `target`, or merge it into the user's default kubeconfig."""
     config = kubeconfig.read(Path(cluster.path("kubeconfig")))
     path = target or kubeconfig.default_path()
     if target:
@@ -60,5 +60,5 @@ def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
 
 
 def recorded(cluster: compose.ClusterSpec) -> Path:
-    """The file that says where `write_kubeconfig` wrote."""
+    """Return the file that records the path that `write_kubeconfig` wrote to."""
     return Path(cluster.path("kubeconfig-path"))

@@ -1,4 +1,4 @@
-"""`raykube down`: ends all parts of a cluster, in whatever state it is, and removes its files."""
+"""`raykube down`: stops all components of a cluster in any state and removes its files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.compose import ClusterSpec
 
 
 def run(name: str, everything: bool, force: bool, quiet: bool) -> None:
-    """Remove one cluster, or all of this user's. Raises CommandError."""
+    """Remove one cluster, or all of the user's clusters. Raises CommandError."""
     progress = Progress(quiet=quiet)
     for each in clusters.names() if everything else [name]:
         cluster = clusters.load(each)
@@ -21,9 +21,9 @@ def run(name: str, everything: bool, force: bool, quiet: bool) -> None:
 
 
 def remove(cluster: ClusterSpec, *, force: bool = False) -> None:
-    """End all that runs of it; then remove the files and the kubeconfig entries.
+    """Stop the cluster's processes, then remove its files and kubeconfig entries.
 
-    Raises CommandError if something may still run: the folder is kept, to try again.
+    Raises CommandError if a process may still be running. The directory is then kept for a retry.
     """
     ending.end(cluster, leaving.end_pods, leaving.elsewhere, force=force)
     _forget_kubeconfig(cluster)
@@ -31,7 +31,7 @@ def remove(cluster: ClusterSpec, *, force: bool = False) -> None:
 
 
 def keep_logs(cluster: ClusterSpec) -> Path:
-    """Copy the logs out of a folder that is about to go."""
+    """Copy the cluster's logs to a temporary directory before the cluster is removed."""
     target = Path(tempfile.mkdtemp(prefix=f"raykube-{cluster.name}-logs-"))
     shutil.copytree(cluster.path("logs"), target, dirs_exist_ok=True)
     return target

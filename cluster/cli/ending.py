@@ -1,4 +1,4 @@
-"""Ends a cluster's parts on all its machines, for `stop` and `down`."""
+"""Stops a cluster's components on all its hosts, for `stop` and `down`."""
 
 from __future__ import annotations
 
@@ -74,18 +74,19 @@ def _release_reservations(cluster: ClusterSpec) -> None:
 def _end_elsewhere(
     cluster: ClusterSpec, address: str, known: Sequence[Remembered], end_pods: EndPods, force: bool
 ) -> list[Remembered]:
-    """Returns the machines that could not be reached."""
+    """Stop the cluster on the other hosts, and return the hosts that were unreachable."""
     from actors.hosts import ray as ray_host
 
     came, others = machines.of_added(cluster.folder), [each for each in known if not each.here]
-    if cluster.each_machine:  # they belong to it; else Ray may have ended them since
+    # These hosts belong to the cluster. Otherwise Ray may have terminated them.
+    if cluster.each_machine:
         came, others = [], others + came
     try:
         ray_host.connect(address, cluster.name)
     except HostUnavailable as error:
         if isinstance(error, JoinRefused) and others and not force:
             raise CommandError(str(error), hint="then try again") from error
-        return others  # that Ray cluster is gone, and every actor of ours with it
+        return others  # The Ray cluster is gone, and all actors with it.
     try:
         ray_host.end_namespace(cluster.name)
         live = ray_host.machines()

@@ -1,4 +1,4 @@
-"""The error that a command ends with, and its exit codes."""
+"""The error that terminates a command, and the exit codes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Exit codes:
 
 
 class CommandError(Exception):
-    """Shown as `raykube: message`, with the next step on a line of its own."""
+    """Printed as `raykube: message`, followed by a hint on a separate line."""
 
     def __init__(self, message: str, *, hint: str = "", code: int = FAILED) -> None:
         super().__init__(message)

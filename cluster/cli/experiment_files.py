@@ -1,4 +1,4 @@
-"""Experiments as commands name them: by a file, or by a name of the catalogue."""
+"""Finds and reads experiments by file path or by their name in the catalogue."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def descriptions() -> dict[str, str]:
 
 
 def find(experiment: str) -> Traversable:
-    """Raises CommandError."""
+    """Return the file of an experiment. Raises CommandError if there is none."""
     if os.path.isfile(experiment):
         return Path(experiment)
     known = catalogue()
@@ -48,7 +48,10 @@ def find(experiment: str) -> Traversable:
 def read(
     file: Traversable, duration: str | None = None, writes: float | None = None
 ) -> experiments.Experiment:
-    """`duration` and `writes` a second replace its own. Raises CommandError."""
+    """Read an experiment. Raises CommandError.
+
+    `duration` and `writes` (per second) override the values in the file.
+    """
     if translated := _translate(file, duration):
         if writes is not None:
             raise CommandError("--writes needs a load, which Chaos Mesh's files lack", code=USAGE)

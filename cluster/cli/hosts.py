@@ -1,4 +1,6 @@
-"""`raykube hosts`: options and help; what the verbs do is in `hosts_commands`, imported late."""
+"""Options and help of `raykube hosts`. The implementation in `hosts_commands` is imported
+lazily.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def hosts() -> None:
-    """Emulate machines on this one, to try clusters that span several.
+    """Emulate several hosts on this one, to try multi-host clusters.
 
     \b
     raykube hosts create 3
@@ -29,15 +31,15 @@ def hosts() -> None:
     raykube hosts off 3
     raykube hosts delete
 
-    Each has processes, a network, a home and a Ray of its own, and all share this machine's other
-    files. Needs root.
+    Each emulated host has its own processes, network, home directory and Ray node. All other files
+    are shared with this host. Requires root.
     """
 
 
 @hosts.command("create", epilog=EXIT_CODES)
 @click.argument("count", type=click.IntRange(1, 20))
 def create(**options: Any) -> None:
-    """Start COUNT hosts, with one Ray cluster over all of them."""
+    """Start COUNT hosts that form one Ray cluster."""
     _run("create", **options)
 
 
@@ -51,21 +53,21 @@ def list_(**options: Any) -> None:
 @HOST
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def run(**options: Any) -> None:
-    """Run a command on a host, and end with its exit code."""
+    """Run a command on a host and exit with the command's exit code."""
     _run("run", **options)
 
 
 @hosts.command("off", epilog=EXIT_CODES)
 @HOST
 def off(**options: Any) -> None:
-    """Switch a host off: everything on it ends at once. Its home stays."""
+    """Power off a host: all its processes are killed. Its home directory is kept."""
     _run("off", **options)
 
 
 @hosts.command("on", epilog=EXIT_CODES)
 @HOST
 def on(**options: Any) -> None:
-    """Switch a host on again, with its Ray."""
+    """Power on a host and start Ray on it."""
     _run("on", **options)
 
 
@@ -73,11 +75,11 @@ def on(**options: Any) -> None:
 @HOST
 @click.option("--for", "for_s", type=Seconds(), default="10s", show_default=True)
 def unplug(**options: Any) -> None:
-    """Take a host off the network for a while."""
+    """Disconnect a host from the network temporarily."""
     _run("unplug", **options)
 
 
 @hosts.command("delete", epilog=EXIT_CODES)
 def delete(**options: Any) -> None:
-    """End all hosts, and remove their files."""
+    """Stop all hosts and remove their files."""
     _run("delete", **options)

@@ -1,4 +1,4 @@
-"""What `raykube hosts` does. There is one set of hosts for a user."""
+"""Implementation of `raykube hosts`. Each user has one set of emulated hosts."""
 
 from __future__ import annotations
 
@@ -20,11 +20,13 @@ from cluster.testing.hosts import Hosts, address, quick
 FILE = ".hosts.json"
 PROGRAMS = ("ip", "nsenter", "unshare")
 NOT_SHARED = ("RAYKUBE_HOME", "RAYKUBE_NAME", "KUBECONFIG")
-"""Of this machine's environment: each host has its own in its home."""
+"""Environment variables that emulated hosts do not inherit, since each has its own home
+directory.
+"""
 
 
 def create(count: int) -> None:
-    """Raises CommandError."""
+    """Create `count` emulated hosts. Raises CommandError."""
     if _file().exists():
         raise CommandError("there are hosts already", hint="`raykube hosts delete`", code=EXISTS)
     if os.geteuid() != 0:
@@ -78,7 +80,7 @@ def show() -> None:
 
 
 def run(number: int, command: tuple[str, ...]) -> None:
-    """Replaces this process, so that the terminal and signals are the command's."""
+    """Exec the command on a host, so that it receives the terminal and signals directly."""
     hosts = _running(number)
     own = str(Path(hosts.disk, "home"))
     words = [*hosts.inside(number), "sh", "-c", 'mkdir -p "$HOME"; exec "$@"', "sh", *command]
@@ -96,7 +98,7 @@ def off(number: int) -> None:
 
 
 def on(number: int) -> None:
-    """Raises CommandError if it runs, or Ray does not start."""
+    """Power on a host. Raises CommandError if it is already on or Ray fails to start."""
     hosts = _load(number)
     if hosts.is_on(number):
         raise CommandError(f"host {number} is on already")
@@ -124,5 +126,5 @@ def delete() -> None:
 def _forget(hosts: Hosts) -> None:
     hosts.remove()
     _file().unlink()
-    with contextlib.suppress(OSError):  # there are clusters in it
+    with contextlib.suppress(OSError):  # It contains clusters.
         clusters.home().rmdir()

@@ -1,4 +1,4 @@
-"""`raykube image`: its options. `images` does the work, and is imported late."""
+"""Options of `raykube image`. The implementation in `images` is imported lazily."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ def _run(verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def image() -> None:
-    """Load, list and remove images for the nodes on this machine."""
+    """Load, list and remove images for the nodes on this host."""
 
 
 @image.command("load", epilog=EXIT_CODES)
 @NAME
 @click.argument("sources", metavar="SOURCE...", nargs=-1, required=True)
 @click.option("--as", "tag", default="", metavar="NAME",
-              help="The image's name, e.g. app:1; needed where the source has none.")  # fmt: skip
+              help="The image's name, e.g. app:1; required if the source has no name.")  # fmt: skip
 def load(**options: Any) -> None:
     """Load images from each SOURCE:
 
     \b
-    docker:NAME       an image of this machine's Docker
-    containerd:NAME   one of its containerd
-    PATH              what `docker save` wrote, or an OCI layout, as an archive or a folder;
-                      or a folder that is to be a container's root
+    docker:NAME       an image from the local Docker
+    containerd:NAME   an image from the local containerd
+    PATH              the output of `docker save` or an OCI layout, as an archive or a directory;
+                      or a directory to use as a container's root file system
 
-    Pods use it by its name, with imagePullPolicy IfNotPresent (the default, but for :latest) or
-    Never.
+    Pods refer to the image by name, with imagePullPolicy IfNotPresent (the default, except for
+    :latest) or Never.
     """
     _run("load", **options)
 
@@ -44,7 +44,7 @@ def load(**options: Any) -> None:
 @NAME
 @OUTPUT
 def list_(**options: Any) -> None:
-    """List the images on this machine."""
+    """List the images on this host."""
     _run("list_", **options)
 
 
@@ -52,5 +52,5 @@ def list_(**options: Any) -> None:
 @NAME
 @click.argument("image")
 def remove(**options: Any) -> None:
-    """Remove IMAGE, by name or id. Refused while a container uses it."""
+    """Remove IMAGE, by name or ID. Fails if a container uses the image."""
     _run("remove", **options)

@@ -1,4 +1,4 @@
-"""Images of this machine's Docker or containerd, as archives for `raykube image load`."""
+"""Exports images from the local Docker or containerd as archives, for `raykube image load`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cluster.kubelet.runtimes.docker.images import tagged
 
 
 def save(kind: str, name: str, file: IO[bytes]) -> None:
-    """Write the image that `kind` (docker, containerd) has by this name. Raises CommandError."""
+    """Export the named image from `kind` (docker or containerd) to `file`. Raises CommandError."""
     if kind == "docker":
         asyncio.run(_from_docker(name, file))
     else:
@@ -43,7 +43,7 @@ def _tags(images: Iterable[dict[str, Any]]) -> list[str]:
 
 
 def _docker_socket() -> str:
-    """Where the `docker` command would look, but for its contexts."""
+    """Find the Docker socket as the `docker` command does, ignoring Docker contexts."""
     if given := os.environ.get("DOCKER_HOST"):
         if given.startswith("unix://"):
             return given
@@ -56,7 +56,7 @@ def _docker_socket() -> str:
 
 
 def _from_containerd(name: str, file: IO[bytes]) -> None:
-    """By its own command, which knows CONTAINERD_ADDRESS and CONTAINERD_NAMESPACE."""
+    """Export an image with `ctr`, which honours CONTAINERD_ADDRESS and CONTAINERD_NAMESPACE."""
     if not shutil.which("ctr"):
         raise CommandError("containerd's command ctr is not on PATH", hint="install containerd")
     wanted, here = _full(name), []

@@ -1,4 +1,4 @@
-"""Loads, lists and removes images in the store's files, whether nodes run or not."""
+"""Loads, lists and removes images directly in the image store. Nodes need not be running."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def load(name: str, sources: Sequence[str], tag: str) -> None:
 
 
 def _load(store: ImageStore, path: str, source: str, tag: str) -> None:
-    """`source`: what the person has called it."""
+    """Load the images at `path`. `source` is the name that the user gave for it."""
     known = {each for image in store.images() for each in image.tags}
     try:
         found = packing.load(store, path, architecture(), _parse(tag) if tag else None)

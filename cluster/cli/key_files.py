@@ -1,4 +1,4 @@
-"""Writes and reads the keys that a cluster needs for its whole life."""
+"""Writes and reads the keys that stay the same for a cluster's lifetime."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ NEEDED = (*AUTHORITY, ACCOUNTS, ENCRYPTION)
 
 
 def write(cluster: compose.ClusterSpec, keys: compose.Keys) -> None:
-    """Durably, for their owner only."""
+    """Write the keys durably, readable only by their owner."""
     for names, pair in ((AUTHORITY, keys.authority), (FRONT_PROXY, keys.front_proxy)):
         _write(cluster, names[0], pair.certificate)
         _write(cluster, names[1], pair.key)
@@ -30,13 +30,13 @@ def _write(cluster: compose.ClusterSpec, name: str, content: bytes) -> None:
 
 
 def contents(folder: str) -> dict[str, bytes]:
-    """What is here of the keys, by the names of their files."""
+    """Return the contents of the key files that exist in `folder`, by file name."""
     paths = [Path(folder, "pki", name) for name in (*NEEDED, *FRONT_PROXY)]
     return {path.name: path.read_bytes() for path in paths if path.exists()}
 
 
 def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:
-    """Raises KeyError, with the file's name, if one is missing that nothing can replace."""
+    """Parse key files. Raises KeyError with the file name if an irreplaceable key is missing."""
     authority, accounts, encryption = (
         KeyPair(found[AUTHORITY[0]], found[AUTHORITY[1]]),
         found[ACCOUNTS],
@@ -49,7 +49,9 @@ def parse(cluster: str, found: Mapping[str, bytes]) -> compose.Keys:
 
 
 def read(cluster: compose.ClusterSpec, machines: Iterable[Machine]) -> compose.Keys:
-    """From the cluster's folder here, else from its machines. Raises CommandError."""
+    """Read the keys from the local cluster directory or else from other hosts. Raises
+    CommandError.
+    """
     found = contents(cluster.folder)
     if not set(NEEDED) <= set(found):
         from actors.hosts import ray as ray_host

@@ -1,4 +1,4 @@
-"""`raykube kill`: ends a component by SIGKILL, to test what follows."""
+"""`raykube kill`: sends SIGKILL to a component, to test recovery."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 def run(name: str, component: str, hold_s: float, release: bool, power_off: bool) -> None:
-    """Raises CommandError if there is nothing of that name to kill."""
+    """Kill or release a component. Raises CommandError if there is no such component."""
     cluster = clusters.load(name)
     folder = cluster.folder
     if release:

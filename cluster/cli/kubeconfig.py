@@ -1,4 +1,4 @@
-"""kubeconfig files: one context per cluster, merged without touching what others put there."""
+"""kubeconfig files: one context per cluster, merged without changing other entries."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def context_name(cluster: str) -> str:
 
 
 def default_path() -> Path:
-    """The first file of $KUBECONFIG, or `~/.kube/config`, as kubectl chooses."""
+    """Return the first file in $KUBECONFIG, or `~/.kube/config`, as kubectl does."""
     listed = [part for part in os.environ.get("KUBECONFIG", "").split(os.pathsep) if part]
     return Path(listed[0]) if listed else Path.home() / ".kube" / "config"
 
 
 def build(cluster: str, server: str, authority: bytes, admin: KeyPair) -> dict[str, Any]:
-    """A complete kubeconfig for the cluster's administrator, credentials included."""
+    """Build a kubeconfig for the cluster's administrator, with embedded credentials."""
     name = context_name(cluster)
     return {
         "apiVersion": "v1",
@@ -59,13 +59,13 @@ def read(path: Path) -> dict[str, Any]:
 
 
 def certificate_of(path: Path) -> bytes:
-    """The administrator's, from a file that `build` made."""
+    """Return the administrator's certificate from a kubeconfig that `build` created."""
     config = read(path)
     return base64.b64decode(config["users"][0]["user"]["client-certificate-data"])
 
 
 def server_of(path: Path) -> str:
-    """Where the API server is, from a file that `build` made."""
+    """Return the API server URL from a kubeconfig that `build` created."""
     config = read(path)
     return str(config["clusters"][0]["cluster"]["server"])
 
@@ -85,7 +85,7 @@ def merge(path: Path, config: dict[str, Any]) -> None:
 
 
 def remove(path: Path, cluster: str) -> None:
-    """Take the cluster's entries out again; a file that is then empty goes too."""
+    """Remove the cluster's entries, and delete the file if it is then empty."""
     if not path.exists():
         return
     name = context_name(cluster)
@@ -100,13 +100,13 @@ def remove(path: Path, cluster: str) -> None:
 
 
 def _another(contexts: list[dict[str, Any]]) -> str:
-    """The newest other cluster of ours, since that is what somebody works with who has several."""
+    """Return the newest remaining raykube context, which the user most likely needs next."""
     names = [entry["name"] for entry in contexts if entry["name"].startswith(context_name(""))]
     return str(names[-1]) if names else ""
 
 
 def check(path: Path) -> None:
-    """Before anything is started. Raises CommandError if the file could not be written later."""
+    """Raise CommandError if the file is not writable. Called before the cluster starts."""
     folder = next(each for each in path.absolute().parents if each.exists())
     if not os.access(path if path.exists() else folder, os.W_OK):
         hint = "use --kubeconfig FILE, or set KUBECONFIG"
@@ -128,7 +128,7 @@ def dump(config: dict[str, Any]) -> str:
 
 @contextlib.contextmanager
 def _editing(path: Path) -> Iterator[dict[str, Any]]:
-    """The file's content to change, under kubectl's own lock-file convention."""
+    """Yield the file's content for editing while holding a lock file."""
     path.parent.mkdir(parents=True, exist_ok=True)
     lock_path = path.with_name(path.name + ".raykube-lock")
     with lock_path.open("w") as lock:

@@ -1,4 +1,4 @@
-"""Ends a cluster's pods on a machine, and removes its folder from other machines."""
+"""Stops a cluster's pods on a host, and removes the cluster directory from other hosts."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _ACTOR_TITLES = (b"ray::ActorShell", b"ray::SupervisorShell")
 
 
 def end_pods(folder: str, nodes: Iterable[str]) -> None:
-    """Of nodes that are on this machine, with all that is on it of them. Raises OSError."""
+    """Kill the pods of local nodes and remove their resources from this host. Raises OSError."""
     _each(folder, nodes, reap.reap)
 
 
 def halt_pods(folder: str, nodes: Iterable[str]) -> None:
-    """As when a machine shuts down: what they have stored stays. Raises OSError."""
+    """Stop the pods as a host shutdown would, keeping their data. Raises OSError."""
     nodes = list(nodes)
     reap.terminate([os.path.join(folder, "nodes", node) for node in nodes], GRACE_S)
     _each(folder, nodes, lambda data_dir: reap.halt(data_dir, 0))
@@ -61,14 +61,15 @@ def _target(link: Path) -> str:
 
 
 def elsewhere(folder: str, nodes: Iterable[str] | None = None) -> None:
-    """On a machine that `raykube up` was not called on: nothing of the cluster stays.
+    """Remove all of a cluster from a host other than the one where `raykube up` ran.
 
-    Without `nodes` those of an older cluster of that name, whose end it may not have heard of.
+    Without `nodes`, clean up after an older cluster of the same name whose deletion this host may
+    have missed.
     """
     if nodes is None:
         nodes = [path.name for path in Path(folder, "nodes").glob("*")]
     end_pods(folder, nodes)
-    if not Path(folder, "cluster.json").exists():  # the machines do not share their home folders
+    if not Path(folder, "cluster.json").exists():  # The hosts do not share home directories.
         shutil.rmtree(folder, ignore_errors=True)
-        with contextlib.suppress(OSError):  # other clusters are in it, or there is none
+        with contextlib.suppress(OSError):  # It contains other clusters or does not exist.
             os.rmdir(os.path.dirname(folder))

@@ -1,4 +1,4 @@
-"""`raykube clusters`: every cluster of this user on this machine."""
+"""`raykube clusters`: lists the user's clusters on this host."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`raykube logs`: prints a component's log file, and follows it, on whichever machine it is."""
+"""`raykube logs`: prints or follows a component's log file, on any host."""
 
 from __future__ import annotations
 

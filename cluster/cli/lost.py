@@ -1,4 +1,4 @@
-"""What `raykube status` says of machines that have left, and of a Ray cluster without its head."""
+"""Warnings in `raykube status` about lost hosts and an unreachable Ray head."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def note_head(cluster: ClusterSpec, address: str) -> None:
 
 
 def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
-    """With what to do."""
+    """Yield the warnings, each with recovery instructions."""
     path = Path(cluster.path(_FILE))
     if path.exists() and not state.accepts(head := path.read_text(encoding="utf-8")):
         yield (
@@ -31,7 +31,7 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
 
 
 def away(picture: Mapping[str, Any]) -> Iterator[str]:
-    """By machine."""
+    """Yield a warning for each host that has left the Ray cluster."""
     machines: dict[str, dict[str, str]] = {}
     for name, entry in picture.items():
         if entry["phase"] == Phase.AWAY:

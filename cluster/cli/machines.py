@@ -1,4 +1,4 @@
-"""Remembers the machines of a cluster, for when Ray has others or cannot be asked."""
+"""Records a cluster's hosts, for use when Ray's hosts have changed or Ray is unreachable."""
 
 from __future__ import annotations
 
@@ -18,8 +18,11 @@ _FILE, _FORMER_FILE = "machines.json", "node-machines"
 
 @dataclass(frozen=True)
 class Remembered:
-    """`here`: `raykube up` was called on it, and the cluster's folder is there. `came_later`: it is
-    none of those over which the cluster was spread, but has a member of the store."""
+    """A recorded host.
+
+    `here` means that `raykube up` ran on this host, which holds the cluster directory. `came_later`
+    means that the host was not in the initial layout but now runs a store member.
+    """
 
     machine: Machine
     nodes: tuple[str, ...]
@@ -28,7 +31,7 @@ class Remembered:
 
 
 def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) -> None:
-    """Every machine, also those that have no node: each has keys of the cluster."""
+    """Record all hosts, including those without a node, since each holds cluster keys."""
     pins = {machine.pin for machine in found}
     later = [each.machine for each in plan.layout.members if each.machine.pin not in pins]
     rows = [
@@ -44,7 +47,7 @@ def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) ->
 
 
 def recall(folder: str) -> list[Remembered]:
-    """Nothing if the cluster never got so far."""
+    """Return the recorded hosts. The list is empty if the cluster never recorded any."""
     try:
         rows = json.loads(Path(folder, _FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -59,14 +62,14 @@ def _remembered(
 
 
 def of_added(folder: str) -> list[Remembered]:
-    """Those of nodes that came while the cluster ran. Ray may have ended them since."""
+    """Return the hosts of nodes that were added at runtime. Ray may have terminated them since."""
     first = {name for each in recall(folder) for name in each.nodes}
     nodes = [s for s in added.read(folder) if s.kind == "node" and s.name not in first]
     return [Remembered(Machine.pinned(spec.host), (spec.name,), here=False) for spec in nodes]
 
 
 def _recall_former(folder: str) -> list[Remembered]:
-    """Of a folder of raykube 0.1.0: nodes by the label that selects their machine, "" for here."""
+    """Read the format of raykube 0.1.0: nodes by their host's label, with "" for the local host."""
     try:
         found = json.loads(Path(folder, _FORMER_FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:
@@ -78,9 +81,9 @@ def _recall_former(folder: str) -> list[Remembered]:
 
 
 def return_to(known: Sequence[Remembered], live: Sequence[Machine]) -> list[Machine]:
-    """The machines of a cluster that starts again: its members must come back to their disks.
+    """Return the hosts for a cluster restart, so that store members find their disks again.
 
-    One that Ray does not have is away.
+    A host that is missing from the Ray cluster is marked `away`.
     """
     if not known or not all(each.machine.address for each in known):
         return list(live)
@@ -89,7 +92,7 @@ def return_to(known: Sequence[Remembered], live: Sequence[Machine]) -> list[Mach
 
 
 def check(plan: Plan) -> None:
-    """Raises CommandError if most members of the store are on machines that are away."""
+    """Raise CommandError if a majority of the store members are on unavailable hosts."""
     members = plan.layout.members
     away = [member.machine for member in members if member.machine.away]
     if len(away) * 2 > len(members):

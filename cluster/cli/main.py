@@ -1,4 +1,4 @@
-"""The command line: options and help. Each command is a module of its own."""
+"""Command-line options and help. Each command is implemented in its own module."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from cluster.cli.up_options import UpOptions
 PROXY_MODES = sorted(
     each.stem for each in (Path(__file__).parents[1] / "proxy/modes").glob("[a-z]*.py")
 )
-"""By their files: the modules themselves would take a while to import."""
+"""Listed by file name, because importing the modules would be slow."""
 _OF_THE_KERNEL = ", ".join(mode for mode in PROXY_MODES if mode != "userspace")
 
 
@@ -62,7 +62,7 @@ def _run(verb: str, **options: Any) -> None:
 )
 @click.version_option(VERSION)
 def cli() -> None:
-    """Kubernetes as an actor system: a complete cluster on this machine, or on your Ray cluster.
+    """Kubernetes as an actor system: a complete cluster on this host, or on your Ray cluster.
 
     \b
     raykube up                 start a cluster and point kubectl at it
@@ -76,10 +76,10 @@ def cli() -> None:
 @NAME
 @CONFIG
 @click.option("--members", type=click.Choice(["1", "3", "5"]), default="3", show_default=True,
-              help="Members of the store (the etcd role).")  # fmt: skip
+              help="Number of store members (the equivalent of etcd).")  # fmt: skip
 @click.option("--nodes", type=NumberOrAuto(0, 200), default=3, show_default=True,
-              metavar="NUMBER|auto", help="auto: one on each machine of the Ray cluster, also on "
-              "machines that join later.")  # fmt: skip
+              metavar="NUMBER|auto", help="auto: one node per host of the Ray cluster, including "
+              "hosts that join later.")  # fmt: skip
 @click.option("--node-label", "node_labels", type=NodeOption("Label"), multiple=True,
               metavar="KEY=VALUE[@NODE]", help="Label all nodes, or one node.")  # fmt: skip
 @click.option("--node-taint", "node_taints", type=NodeOption("Taint"), multiple=True,
@@ -94,21 +94,21 @@ def cli() -> None:
 @click.option("--local-registry", type=click.IntRange(0, 65535), default=0, metavar="PORT",
               help="Run an image registry at localhost:PORT, from which nodes pull.")  # fmt: skip
 @click.option("--machine-grace-period", type=Seconds(), default="10m", show_default=True,
-              help="How long a machine of the Ray cluster may be away before others run what it "
-              "had; 0s: for ever.")  # fmt: skip
+              help="How long a Ray host may be unavailable before its components move to other "
+              "hosts; 0s never moves them.")  # fmt: skip
 @click.option("--max-nodes", type=click.IntRange(0, 200), default=0,
-              help="On a Ray cluster: nodes are added for pods without room, up to so "
-              "many.")  # fmt: skip
+              help="On a Ray cluster, add nodes for unschedulable pods, up to this "
+              "number.")  # fmt: skip
 @click.option("--share-resources/--no-share-resources", default=None,
               help="Reserve the requests of pods in Ray, so that pods and Ray tasks never get the "
               "same CPU, memory or GPU. Default: on with --ray-address.")  # fmt: skip
 @click.option("--simulated-nodes", type=click.IntRange(0, 20_000), default=0, show_default=True,
               help="Nodes that run no processes; see `raykube nodes simulate`.")  # fmt: skip
 @click.option("--fleets", type=click.IntRange(0, 16), default=0,
-              help="Actors that simulate nodes; the first starts when it is needed.")  # fmt: skip
+              help="Number of node simulator actors; one starts on demand.")  # fmt: skip
 @click.option("--api-servers", type=NumberOrAuto(1, 9), default=1, show_default=True,
-              metavar="NUMBER|auto", help="auto: one for every four processor cores of this "
-              "machine, at most four.")  # fmt: skip
+              metavar="NUMBER|auto", help="auto: one for every four CPU cores of this "
+              "host, at most four.")  # fmt: skip
 @click.option("--api-port", type=click.IntRange(1, 65535), metavar="PORT",
               help="The port of the API servers. Default: 6443, if it is free.")  # fmt: skip
 @click.option("--feature-gates", multiple=True, metavar="NAME=BOOL,...",
@@ -117,73 +117,73 @@ def cli() -> None:
 @click.option("--runtime-config", multiple=True, metavar="VERSION=BOOL,...",
               help="Serve beta API versions: resource.k8s.io/v1beta2=true.")  # fmt: skip
 @click.option("--controllers", default="*", show_default=True, metavar="NAMES",
-              help="Of the controller manager: *,-job is all but job; job,cronjob are these "
+              help="Controllers to run: *,-job runs all but job; job,cronjob runs only these "
               "two.")  # fmt: skip
 @click.option("--controller-group", "controller_groups", multiple=True, metavar="NAMES",
-              help="Run these controllers (job,cronjob) in managers of their own, with a leader of "
-              "their own. Up to 4 groups.")  # fmt: skip
+              help="Run these controllers (job,cronjob) in separate managers, with their own "
+              "leader. Up to 4 groups.")  # fmt: skip
 @click.option("--metrics/--no-metrics", default=True, show_default=True,
               help="Serve metrics.k8s.io, for kubectl top and autoscaling.")  # fmt: skip
 @click.option("--ingress/--no-ingress", default=True, show_default=True,
-              help="Serve Ingresses and Gateways of the class raykube, by HAProxy.")  # fmt: skip
+              help="Serve Ingresses and Gateways of class raykube with HAProxy.")  # fmt: skip
 @click.option("--chaos", is_flag=True,
               help="Run the experiments that are applied with kubectl, as after `raykube chaos "
               "enable`.")  # fmt: skip
 @click.option("--runtime", type=click.Choice(["process", "cri", "docker"]), default="process",
-              show_default=True, help="What runs the containers of nodes: raykube itself, or a "
-              "container manager (containerd, CRI-O), or Docker.")  # fmt: skip
+              show_default=True, help="The container runtime: raykube's built-in runtime, a "
+              "CRI runtime (containerd, CRI-O), or Docker.")  # fmt: skip
 @click.option("--pod-network", type=click.Choice(["auto", "own", "host"]), default="auto",
               show_default=True, help="own: each pod has its own network namespace (needs root or "
-              "user namespaces; a container manager uses its CNI plugins); host: pods get loopback "
+              "user namespaces; a CRI runtime uses its CNI plugins); host: pods get loopback "
               "addresses, to which programs must bind; auto: own where possible.")  # fmt: skip
 @click.option("--cluster-cidr", default="", metavar="RANGES",
-              help="The range of the pods' addresses, for a dual-stack cluster one of IPv4 and one "
-              "of IPv6: 10.244.0.0/16,fd00:10:244::/112. Goes with "
+              help="The pod CIDR, or an IPv4 and an IPv6 CIDR for a dual-stack "
+              "cluster: 10.244.0.0/16,fd00:10:244::/112. Requires "
               "--service-cluster-ip-range.")  # fmt: skip
 @click.option("--service-cluster-ip-range", default="", metavar="RANGES",
-              help="The same for Services: 10.96.0.0/16,fd00:10:96::/112.")  # fmt: skip
+              help="The Service CIDRs: 10.96.0.0/16,fd00:10:96::/112.")  # fmt: skip
 @click.option("--proxy-mode", default="auto", show_default=True,
               type=click.Choice(["auto", *PROXY_MODES]),
-              help=f"What carries the traffic of Services: the kernel ({_OF_THE_KERNEL}: "
-              "they keep the clients' addresses; NetworkPolicies are enforced) or "
-              "the nodes' own processes; auto: nftables where the nodes can.")  # fmt: skip
+              help=f"How Service traffic is routed: in the kernel ({_OF_THE_KERNEL}: "
+              "preserves client addresses and enforces NetworkPolicies) or "
+              "in the node processes; auto uses nftables where supported.")  # fmt: skip
 @click.option("--cloud-provider", default="auto", show_default=True, metavar="NAME",
-              help="What gives Services of type LoadBalancer their addresses, and knows the nodes' "
-              "machines: local, ray (the default on a Ray cluster), aws, none, or a module of your "
-              "own.")  # fmt: skip
+              help="The provider of LoadBalancer addresses and of information about the nodes' "
+              "hosts: local, ray (the default on a Ray cluster), aws, none, or your own "
+              "module.")  # fmt: skip
 @click.option("--cloud-config", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
-              help="YAML: settings of the cloud provider.")  # fmt: skip
+              help="A YAML file with the cloud provider's settings.")  # fmt: skip
 @click.option("--load-balancer-pool", default="", metavar="RANGES",
               help="Addresses for Services of type LoadBalancer (192.0.2.8-192.0.2.20, "
-              "192.0.2.64/28, 2001:db8::8/125) instead of the cluster's own.")  # fmt: skip
+              "192.0.2.64/28, 2001:db8::8/125) instead of the default pool.")  # fmt: skip
 @click.option("--ipvs-scheduler", type=click.Choice(["rr", "lc", "dh", "sh", "sed", "nq"]),
-              default="rr", show_default=True, help="How --proxy-mode ipvs chooses a pod: in turn, "
-              "by the fewest connections, or by the address of the Service or of the client; "
-              "sed and nq: by the shortest wait.")  # fmt: skip
+              default="rr", show_default=True, help="How --proxy-mode ipvs chooses a pod: round "
+              "robin, least connections, or a hash of the Service or client address; "
+              "sed and nq: shortest expected delay.")  # fmt: skip
 @click.option("--registries", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
-              help="YAML: settings of the registries that nodes pull from (mirrors, server, "
-              "plain_http, insecure, ca); '*' is every other one.")  # fmt: skip
+              help="A YAML file with settings for image registries (mirrors, server, "
+              "plain_http, insecure, ca); '*' matches all other registries.")  # fmt: skip
 @click.option("--oci-runtime", type=click.Choice(["auto", "builtin", "runc", "crun"]),
               default="auto", show_default=True, envvar="RAYKUBE_OCI_RUNTIME", show_envvar=True,
               help="The executor of --runtime process. auto uses runc or crun where one is "
               "installed and works, and the built-in executor elsewhere.")  # fmt: skip
 @click.option("--host-files", type=click.Choice(["never", "offline", "always"]), default="offline",
               show_default=True, envvar="RAYKUBE_HOST_FILES", show_envvar=True,
-              help="When containers run on the machine's own system instead of their image: while "
+              help="When containers use the host's file system instead of their image: while "
               "its registry cannot be reached, or always, unless the image was loaded or its "
               "registry is named in --registries.")  # fmt: skip
 @click.option("--kubelet-config", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="A KubeletConfiguration for all nodes: eviction thresholds, reservations, "
-              "limits of processes, static pods, shutdown; `shipLogs` sends the pods' logs "
-              "to a URL, `shipMetrics` what they and the nodes use.")  # fmt: skip
+              "PID limits, static pods, shutdown; `shipLogs` sends the pods' logs "
+              "to a URL, `shipMetrics` pod and node resource usage.")  # fmt: skip
 @click.option("--runtime-endpoint", default="", metavar="URL",
-              help="Where the container manager answers: "
+              help="The container runtime's socket: "
               "unix:///run/containerd/containerd.sock")  # fmt: skip
 @click.option("--etcd", is_flag=True,
-              help="Serve the store by etcd's protocol too, for etcdctl.")  # fmt: skip
+              help="Also serve the etcd API from the store, for etcdctl.")  # fmt: skip
 @click.option("--restore", default=None, metavar="FILE",
               type=click.Path(exists=True, dir_okay=False),
-              help="Start from a backup of the store, ours or etcd's.")  # fmt: skip
+              help="Start from a raykube or etcd backup.")  # fmt: skip
 @click.option("--backup-every", type=Seconds(), default="0s", metavar="DURATION",
               help="Save a backup at this interval (1h) on each host of the store.")  # fmt: skip
 @click.option("--backup-keep", type=click.IntRange(1), default=24, show_default=True,
@@ -193,24 +193,24 @@ def cli() -> None:
               help="Where scheduled backups are saved.")  # fmt: skip
 @click.option("--audit-policy", metavar="FILE",
               type=click.Path(exists=True, dir_okay=False, resolve_path=True),
-              help="Write an audit log by this policy, in the cluster's folder.")  # fmt: skip
+              help="Write an audit log with this policy to the cluster directory.")  # fmt: skip
 @click.option("--scheduler-config", metavar="FILE", type=click.Path(exists=True, dir_okay=False),
               help="A KubeSchedulerConfiguration: profiles, plugins, extenders.")  # fmt: skip
 @WAIT
 @click.option("--ray-address", default="", metavar="ADDRESS",
-              help="Run on this Ray cluster (`auto`: the one on this machine) "
+              help="Run on this Ray cluster (`auto`: the one on this host) "
               "instead of a private one.")  # fmt: skip
 @click.option("--kubeconfig", default="", metavar="FILE",
-              help="Write the kubeconfig there instead of merging it.")  # fmt: skip
+              help="Write the kubeconfig to this file instead of merging it.")  # fmt: skip
 @click.option("--retain", is_flag=True, help="Keep what was started if the start fails.")
 @QUIET
 @click.pass_context
 def up(context: click.Context, /, **_values: object) -> None:
     """Start a cluster and wait until it is ready.
 
-    If a cluster of that name is stopped, start it again with all its data. Options that you give
-    change it, except for its members, runtime, pod network, address ranges and API port. --nodes
-    can only grow: `raykube nodes remove` removes nodes.
+    If a stopped cluster of that name exists, it is restarted with all its data. Options change its
+    settings, except for its members, runtime, pod network, address ranges and API port. --nodes can
+    only be increased: use `raykube nodes remove` to remove nodes.
     """
     from cluster.cli import up
 
@@ -221,14 +221,14 @@ def up(context: click.Context, /, **_values: object) -> None:
 @NAME
 @WAIT
 @click.option("--ray-address", default="", metavar="ADDRESS",
-              help="The new address of the Ray cluster that it runs on, if that has "
+              help="The new address of the underlying Ray cluster, if it has "
               "changed.")  # fmt: skip
 @QUIET
 def start(**options: Any) -> None:
-    """Start a cluster that was stopped, or whose machine was.
+    """Start a cluster again after `raykube stop` or a reboot.
 
-    Objects, volumes, images and addresses are as they were. Pods start again as after a restart of
-    their node.
+    Objects, volumes, images and addresses are preserved. Pods start again as they do after a node
+    restart.
     """
     _run("start", **options)
 
@@ -248,7 +248,7 @@ def stop(**options: Any) -> None:
 @WAIT
 @QUIET
 def upgrade(**options: Any) -> None:
-    """Restart a cluster's components, one after another, on the code that is installed now.
+    """Restart a cluster's components, one at a time, on the currently installed version.
 
     Pods keep running, and no write is lost.
     """
@@ -258,14 +258,14 @@ def upgrade(**options: Any) -> None:
 @cli.command(epilog=EXIT_CODES)
 @NAME
 def unit(**options: Any) -> None:
-    """Print a systemd unit that starts a cluster with its machine."""
+    """Print a systemd unit that starts a cluster at boot."""
     _run("unit", **options)
 
 
 @cli.command()
 @OUTPUT
 def clusters(**options: Any) -> None:
-    """List the clusters of this user: which run, and which are stopped."""
+    """List the current user's clusters and whether they are running."""
     _run("list_clusters", **options)
 
 
@@ -275,7 +275,7 @@ def clusters(**options: Any) -> None:
 @FORCE
 @QUIET
 def down(**options: Any) -> None:
-    """Stop a cluster and remove all of it: processes, files, kubeconfig entries."""
+    """Stop a cluster and remove its processes, files and kubeconfig entries."""
     _run("down", **options)
 
 
@@ -311,12 +311,12 @@ def logs(**options: Any) -> None:
 @of_cluster
 @click.argument("component")
 @click.option("--hold", "hold_s", type=Seconds(), default="0s", show_default=True,
-              help="Keep it down this long before it is started again.")  # fmt: skip
+              help="Keep the component down for this long before it restarts.")  # fmt: skip
 @click.option("--release", is_flag=True, help="Start a component that is kept down.")
 @click.option("--power-off", is_flag=True,
-              help="For a node: end its pods' processes too, as a power cut would.")  # fmt: skip
+              help="For a node, also kill its pods, as a power failure would.")  # fmt: skip
 def kill(**options: Any) -> None:
-    """SIGKILL a component, e.g. `raykube kill store-0`; the supervisor starts it again."""
+    """Send SIGKILL to a component, e.g. `raykube kill store-0`. The supervisor restarts it."""
     _run("kill", **options)
 
 
@@ -325,9 +325,10 @@ def kill(**options: Any) -> None:
 @click.argument("machine")
 @WAIT
 def replace_machine(**options: Any) -> None:
-    """Have others run what MACHINE had, which has left the Ray cluster for good.
+    """Move the components of MACHINE, a permanently lost host, to the remaining hosts.
 
-    Members of the store get their data from the others. Nodes are not replaced: their pods are.
+    Store members copy their data from the other members. Nodes are not replaced, but their pods
+    are.
     """
     _run("replace_machine", **options)
 
@@ -403,9 +404,9 @@ kind_verbs.get.add_command(kubeconfig)
 @click.option("--watchers", type=click.IntRange(0, 500), default=10, show_default=True,
               help="Clients that watch all of the pods.")  # fmt: skip
 @click.option("--duration", type=Seconds(), default="1m", show_default=True,
-              help="How long pods are replaced once all are there.")  # fmt: skip
+              help="How long pods are replaced after all have been created.")  # fmt: skip
 @click.option("--faults", metavar="EXPERIMENT",
-              help="Run it for the duration: a file, or one of `raykube chaos list`.")  # fmt: skip
+              help="An experiment to run meanwhile: a file or built-in name.")  # fmt: skip
 @click.option("--profile", metavar="PROFILE", show_default="kubernetes; faults with --faults",
               help="One of these names, or a file with objectives and objects.")  # fmt: skip
 @click.option("--config", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
@@ -446,7 +447,8 @@ def _exit_if_blocked(code: int) -> None:
 
 def _main() -> None:
     """Turn errors into one clear line, the next step, and an exit code."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # as Ctrl-C: nothing is left behind
+    # Handle SIGTERM like Ctrl-C, so that cleanup runs.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         cli(standalone_mode=False)
     except click.ClickException as error:

@@ -1,4 +1,4 @@
-"""Corrects the paths in records of pods after a cluster's folder was moved."""
+"""Updates the paths in pod records after a cluster directory has moved."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _RECORDS = ("nodes/*/pods/*/mounted/*.json", "nodes/*/pods/*/containers/*/*/spec
 
 
 def follow(cluster: ClusterSpec) -> None:
-    """Have them name the files where they are now."""
+    """Rewrite the paths in pod records to point to the current cluster directory."""
     former = spec_file.saved_folder(Path(cluster.folder))
     if former == cluster.folder:
         return

@@ -34,10 +34,10 @@ def nodes() -> None:
 @click.option("--pods", type=click.IntRange(1, 60_000), default=110, show_default=True)
 @click.option("--label", "labels", multiple=True, metavar="KEY=VALUE")
 @click.option("--taint/--no-taint", default=None,
-              help="Taint the nodes with raykube.dev/simulated, to keep ordinary pods away: the "
+              help="Taint the nodes with raykube.dev/simulated, to keep ordinary pods off. The "
               "default if the cluster has real nodes.")  # fmt: skip
 @click.option("--behaviour", default="", metavar="YAML",
-              help="What they and their pods do, e.g. '{boot: 1s, ready: 2s}'.")  # fmt: skip
+              help="Node and pod behaviour, e.g. '{boot: 1s, ready: 2s}'.")  # fmt: skip
 @click.option("--rules", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
               help="A YAML list of behaviours for pods by label, owner or node.")  # fmt: skip
 @click.option("--wait", type=Seconds(), default="5m", show_default=True,
@@ -49,14 +49,14 @@ def simulate(**options: Any) -> None:
     annotation raykube.dev/simulate of the pod or its node, or a rule, changes that:
 
     \b
-    {start: 1s-3s, ready: 2s, stop: 1s}          how long things take
+    {start: 1s-3s, ready: 2s, stop: 1s}          delays
     {exit: {after: 30s, code: 1, share: 0.5}}    half of the containers crash after 30 s
     {failStart: {reason: ErrImagePull}}          containers that cannot be created
     {evict: {after: 1m}}                         the node evicts the pod
     {logs: {lines: ["tick {n}"], every: 1s}}     what `kubectl logs` shows
-    {usage: {cpu: 80%, memory: 200Mi}}           of each container; by default half its requests
+    {usage: {cpu: 80%, memory: 200Mi}}           per container; by default half its requests
     {usage: {cpu: {0s: 100m, 5m: 2}, every: 10m}}          changes over time, and repeats
-    {power: off}, {conditions: {DiskPressure: True}}, {boot: 10s}     of nodes
+    {power: off}, {conditions: {DiskPressure: True}}, {boot: 10s}     node settings
     """
     _run("simulate", **options)
 
@@ -78,7 +78,7 @@ def add(**options: Any) -> None:
 @nodes.command("remove", epilog=EXIT_CODES)
 @of_cluster
 @click.argument("nodes", nargs=-1)
-@click.option("--all", "everything", is_flag=True, help="Every simulated node.")
+@click.option("--all", "everything", is_flag=True, help="Remove all simulated nodes.")
 @click.option("--force", is_flag=True,
               help="Stop the pods without evicting them, whatever their budgets.")  # fmt: skip
 @_WAIT

@@ -1,4 +1,4 @@
-"""What `raykube test operator` does: reads the file, makes the runs, tells what they show."""
+"""Implementation of `raykube test operator`: reads the test file, runs the plans and reports."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from cluster.operator_tests.verdict import PASSED, Report, Result
 from cluster.operator_tests.written import OperatorTest
 
 SHOWN = 8
-"""Differences told of each plan; `-o json` has all."""
+"""Number of differences printed per plan. `-o json` includes all of them."""
 
 
 def run(
     file: str, plans: Sequence[str], limit: int, quiet_s: float, patience_s: float, output: str
 ) -> None:
-    """Raises CommandError unless the operator came through everything."""
+    """Run the test. Raises CommandError unless the operator passed every plan."""
     path = Path(file).resolve()
     test = _read(path)
     trial = Trial(test, str(path.parent), quiet_s, patience_s)

@@ -13,7 +13,7 @@ import click
 
 
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
-    """A command of an ordinary user may have to go on elsewhere: see `rootless`."""
+    """Re-execute a non-root user's command in the cluster's namespaces, if any. See `rootless`."""
     if os.geteuid() != 0 and not context.resilient_parsing:
         from cluster.cli.rootless import entering
 
@@ -79,7 +79,7 @@ AUTO = "auto"
 
 
 class Seconds(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """`60`, `60s`, `2m`, `1m30s`, `3h`: seconds."""
+    """A duration such as `60`, `60s`, `2m`, `1m30s` or `3h`, converted to seconds."""
 
     name = "duration"
 
@@ -137,7 +137,7 @@ CONFIG = click.option(
 
 
 class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]
-    """`20/s`, `20`, `0.5`: so many each second."""
+    """A rate per second, such as `20/s`, `20` or `0.5`."""
 
     name = "rate"
 
@@ -151,8 +151,8 @@ class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]
 
 
 def _in_a_folder(_context: click.Context, _option: click.Parameter, file: str | None) -> str | None:
-    """Told before a long run, not after it."""
-    if not file or os.path.exists(file):  # click has checked that one
+    """Check that an output file can be created, so that a long run does not fail at the end."""
+    if not file or os.path.exists(file):  # click has already checked an existing file.
         return file
     if not os.access(folder := os.path.dirname(file) or ".", os.W_OK | os.X_OK):
         raise click.BadParameter(f"{folder} is no folder that you may write to")
@@ -171,14 +171,14 @@ WAIT = click.option(
     type=Seconds(),
     default="5m",
     show_default=True,
-    help="How long all of it may take until everything is ready; 0 does not wait for that.",
+    help="How long to wait in total until everything is ready; 0 does not wait.",
 )
 FORCE = click.option(
     "--force",
     is_flag=True,
     help="Continue although a host or Ray does not respond. Pods and files there are left behind.",
 )
-ALL = click.option("--all", "everything", is_flag=True, help="Every cluster of this user.")
+ALL = click.option("--all", "everything", is_flag=True, help="All of the current user's clusters.")
 QUIET = click.option("-q", "--quiet", is_flag=True)
 OUTPUT = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
 TEXT_OUTPUT = click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text")

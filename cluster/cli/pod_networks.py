@@ -1,4 +1,4 @@
-"""`raykube up --pod-network`: checks whether the machines can give pods networks of their own."""
+"""`raykube up --pod-network`: checks whether the hosts support a network namespace per pod."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ _CHECK_IPV6 = f"{_CHECK}_ipv6"
 
 
 def wanted(option: str, runtime: str) -> bool:
-    """Judged by this machine alone. Raises CommandError if "own" is not possible.
+    """Decide from the local host alone whether pods get their own networks.
 
-    Container runtimes need CNI plugins for it, which somebody has to have set up: it is no default.
+    Container runtimes need CNI plugins for this, which the user must install, so it is not their
+    default. Raises CommandError if "own" was requested and is not possible.
     """
     if option == "host" or (option == "auto" and runtime != "process"):
         return False
@@ -36,8 +37,11 @@ def wanted(option: str, runtime: str) -> bool:
 def settled(
     cluster: ClusterSpec, machines: Sequence[Machine], progress: Progress, *, must: bool
 ) -> ClusterSpec:
-    """The other machines have a say, too. Raises CommandError if one cannot and all `must`, or if
-    the cluster has ranges that only such networks can have."""
+    """Check that the other hosts also support pod networks, and return the final cluster spec.
+
+    Raises CommandError if a host does not and either `must` is set or the cluster has address
+    ranges that require pod networks.
+    """
     from actors.hosts import ray as ray_host
 
     must = must or bool(cluster.cluster_cidr)

@@ -1,4 +1,4 @@
-"""Shows progress: a spinner with times on a terminal, plain lines elsewhere."""
+"""Progress output: a spinner with elapsed times on a terminal, plain lines otherwise."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 
 class Progress:
-    """Steps go to standard error, so that standard output stays usable in scripts."""
+    """Reports steps on standard error, so that standard output stays usable in scripts."""
 
     def __init__(self, *, quiet: bool = False) -> None:
         self._quiet = quiet
@@ -21,17 +21,17 @@ class Progress:
         self._detail = ""
 
     def detail(self, text: str) -> None:
-        """What the running step waits for."""
+        """Set the text that shows what the current step is waiting for."""
         self._detail = text
 
     def say(self, text: str) -> None:
-        """A line of its own, above the running step if there is one."""
+        """Print a line, above the current step if there is one."""
         if not self._quiet:
             print(self._clear() + text, file=sys.stderr, flush=True)
 
     @contextlib.contextmanager
     def step(self, title: str) -> Iterator[None]:
-        """One step: its title while it runs, then its time, or a cross if it raised."""
+        """Show a step's title while it runs, then its duration, or a cross if it raised."""
         begun, self._detail = time.monotonic(), ""
         done = threading.Event()
         spinner = threading.Thread(target=self._spin, args=(title, begun, done), daemon=True)

@@ -1,4 +1,4 @@
-"""`raykube up --proxy-mode`: what carries the traffic of Services on the nodes."""
+"""`raykube up --proxy-mode`: selects how nodes route Service traffic."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ _HINT = "leave out --proxy-mode: it is then chosen by what the nodes have"
 
 
 def wanted(option: str, runtime: str, *, pod_networks: bool) -> str:
-    """As far as this machine can tell. Raises CommandError if it cannot have what is asked for.
+    """Choose the proxy mode for the local host. Raises CommandError if the request is
+    unsupported.
 
-    Where a container runtime makes the networks of pods, its bridge may keep packets from the
-    rules: it is no default.
+    If a container runtime creates the pod networks, its bridge may let packets bypass the kernel
+    rules, so a kernel mode is not the default there.
     """
     if option == USERSPACE or (option == "auto" and (runtime != "process" or not pod_networks)):
         return USERSPACE
@@ -33,7 +34,7 @@ def wanted(option: str, runtime: str, *, pod_networks: bool) -> str:
 
 
 def checked(cluster: ClusterSpec) -> ClusterSpec:
-    """Raises CommandError if the mode does not go with what the cluster has."""
+    """Raise CommandError if the proxy mode is incompatible with the cluster's networking."""
     if modes.in_kernel(cluster.proxy_mode) and not cluster.pod_networks:
         reason = f"pods of {cluster.name} have no networks of their own"
         text = f"no proxy mode {cluster.proxy_mode}: {reason}"
@@ -42,7 +43,7 @@ def checked(cluster: ClusterSpec) -> ClusterSpec:
 
 
 def settled(cluster: ClusterSpec, machines: Sequence[Machine], progress: Progress) -> ClusterSpec:
-    """All machines have to have what the mode needs."""
+    """Check that every host supports the proxy mode, and return the final cluster spec."""
     from actors.hosts import ray as ray_host
 
     if not modes.in_kernel(cluster.proxy_mode):

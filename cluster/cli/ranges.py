@@ -1,5 +1,4 @@
-"""`raykube up --cluster-cidr` and `--service-cluster-ip-range`: own ranges, of one IP family or
-two."""
+"""Validates `raykube up --cluster-cidr` and `--service-cluster-ip-range`, single or dual-stack."""
 
 from __future__ import annotations
 
@@ -20,12 +19,12 @@ _HINT = (
     f"for example {_PODS} 10.244.0.0/16,fd00:10:244::/112 {_SERVICES} 10.96.0.0/16,fd00:10:96::/112"
 )
 _NODE_BITS = 8
-"""Of the addresses of a node's pods."""
+"""Number of host bits in a node's pod CIDR."""
 _SERVICE_MASKS = {4: range(16, 25), 6: range(64, 121)}
 
 
 def wanted(pods: str, services: str, nodes: int, *, pod_networks: bool) -> tuple[str, str]:
-    """Both as the cluster keeps them. Raises CommandError for what it cannot have."""
+    """Return the pod and Service ranges in normalized form. Raises CommandError if invalid."""
     if not pods and not services:
         return "", ""
     if reason := _why_not(pods, services, nodes, pod_networks=pod_networks):
@@ -56,7 +55,7 @@ def _why_not(pods: str, services: str, nodes: int, *, pod_networks: bool) -> str
 
 
 def _check_pods(network: Network, nodes: int) -> None:
-    """Raises ValueError. The first part of the range is nobody's."""
+    """Raise ValueError if the range is too small for the nodes. Its first subnet is reserved."""
     room = (network.num_addresses >> _NODE_BITS) - 1
     if room < nodes:
         raise ValueError(f"{_PODS} {network} has room for {max(room, 0)} nodes, not for {nodes}")
@@ -86,7 +85,7 @@ def check_room(cluster: ClusterSpec) -> None:
 
 
 def check_free(cluster: ClusterSpec) -> None:
-    """Raises CommandError if the machine reaches others at the cluster's own ranges."""
+    """Raise CommandError if the cluster's ranges overlap a route of this host."""
     there = [str(route.to) for route in machine_routes.table() if route.to.prefixlen]
     there += [str(route.to) for route in machine_routes.table_ipv6() if route.to.prefixlen]
     for own in ip_families.each(f"{cluster.cluster_cidr},{cluster.service_cluster_ip_range}"):

@@ -1,8 +1,8 @@
-"""`raykube certificates`: lists the cluster's certificates, and renews them in time.
+"""`raykube certificates`: lists and renews the cluster's certificates.
 
-A new certificate has the names and the user of the old one, and is signed by the authority in the
-cluster's folder. Components with renewed certificates restart, one after another. Kubelets renew
-theirs by themselves; the certificates that a node starts with are renewed here.
+A renewed certificate keeps its names and user, and is signed by the CA in the cluster directory.
+Components whose certificates were renewed restart one at a time. Kubelets rotate their own
+certificates; only a node's bootstrap certificates are renewed here.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WAIT_S = 300.0
 
 
 def show(name: str) -> None:
-    """Raises CommandError."""
+    """Print the certificates, ordered by expiry date. Raises CommandError."""
     now = datetime.datetime.now(datetime.UTC)
     for each in sorted(found(clusters.load(name)), key=lambda one: one.ends):
         days = (each.ends - now).days
@@ -38,7 +38,7 @@ def show(name: str) -> None:
 
 
 def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
-    """Raises CommandError."""
+    """Renew the certificates that are due. Raises CommandError."""
     cluster, progress = clusters.load(name), Progress(quiet=quiet)
     limit = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=within_days)
     due = [each for each in found(cluster) if everything or each.ends <= limit]
@@ -56,7 +56,11 @@ def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
 
 @dataclass(frozen=True)
 class Certificate:
-    """`name`: of its files in pki/ without their ending, or `kubeconfig`; `names`: of a server."""
+    """A certificate issued by the cluster CA.
+
+    `name` is the stem of its files in pki/, or `kubeconfig`. `names` are a server's subject
+    alternative names.
+    """
 
     name: str
     user: str
@@ -66,7 +70,7 @@ class Certificate:
 
 
 def found(cluster: ClusterSpec) -> list[Certificate]:
-    """What the cluster's authority has issued: not authorities, nor what others have issued."""
+    """Return the certificates that the cluster CA issued, excluding CA certificates."""
     authority = x509.load_pem_x509_certificate(Path(cluster.path("pki", "ca.crt")).read_bytes())
     texts = {p.stem: p.read_bytes() for p in sorted(Path(cluster.path("pki")).glob("*.crt"))}
     listed = [_read(name, pem) for name, pem in texts.items() if _is_issued(pem, authority)]
@@ -98,7 +102,7 @@ def _read(name: str, pem: bytes) -> Certificate:
 
 
 def authority_of(cluster: ClusterSpec) -> Authority:
-    """Raises CommandError where its key is not."""
+    """Load the cluster CA. Raises CommandError if its key is not on this host."""
     try:
         parts = [Path(cluster.path("pki", part)).read_bytes() for part in ("ca.crt", "ca.key")]
     except FileNotFoundError as error:
@@ -116,7 +120,8 @@ def _renew(cluster: ClusterSpec, authority: Authority, old: Certificate) -> None
         return
     for ending, content in ((".key", pair.key), (".crt", pair.certificate)):
         path = cluster.path("pki", old.name + ending)
-        Path(path + KEPT).touch()  # the supervisor has the old one, and leaves this one alone
+        # Stops the supervisor from overwriting the file with its old copy.
+        Path(path + KEPT).touch()
         descriptor = os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
@@ -124,7 +129,7 @@ def _renew(cluster: ClusterSpec, authority: Authority, old: Certificate) -> None
 
 
 def _renew_admin(cluster: ClusterSpec, authority: Authority, pair: KeyPair) -> None:
-    """In the cluster's folder, and wherever `raykube up` has written it."""
+    """Update the kubeconfig in the cluster directory and the copy that `raykube up` wrote."""
     own = Path(cluster.path("kubeconfig"))
     config = kubeconfig.build(
         cluster.name, kubeconfig.server_of(own), authority.pair.certificate, pair
@@ -140,6 +145,9 @@ def _actors(cluster: ClusterSpec) -> list[str]:
 
 
 def using(actors: Sequence[str], due: Sequence[Certificate]) -> list[str]:
-    """The actors whose certificates these are, in their order; files begin with their names."""
+    """Return the actors that use these certificates, in the given order.
+
+    The name of a certificate file starts with the name of its actor.
+    """
     names = [each.name for each in due]
     return [a for a in actors if any(n == a or n.startswith(f"{a}-") for n in names)]

@@ -1,4 +1,4 @@
-"""`raykube replace-machine`: what a lost machine had runs on others from now on."""
+"""`raykube replace-machine`: moves a lost host's components to the remaining hosts."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from cluster.cli.starting import Deadline
 from cluster.compose import ClusterSpec, per_host
 
 REPLACED_S = 60.0
-"""What runs is stopped first, for which it has some time."""
+"""Timeout for replacing an actor, including the time that the running actor needs to stop."""
 SERVER, NODE, STORE = "api-server", "node", "store"
 
 
 def run(name: str, machine: str, wait: float) -> None:
-    """Nodes are their machines, and stay. Raises CommandError."""
+    """Move a lost host's components, except nodes, which are tied to it. Raises CommandError."""
     cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
     lost = Lost.of(cluster, machine)
     if not lost.names:
@@ -38,15 +38,19 @@ def run(name: str, machine: str, wait: float) -> None:
         store_replace.replace_member(name, member, wait)
     if lost.others:
         with files.locked(cluster.folder), progress.step("Choosing machines for the others"):
-            _move(clusters.load(name), lost)  # it says by now where the members are
-        start.refresh_kubeconfig(cluster)  # of another API server, perhaps
+            # Reload the spec, which now has the members' new hosts.
+            _move(clusters.load(name), lost)
+        start.refresh_kubeconfig(cluster)  # It may need to point to another API server.
     starting.wait_ready(cluster, deadline, progress)
 
 
 @dataclass(frozen=True)
 class Lost:
-    """`members`: of the store; `others`: what has no disk; `servers_left`: whether an API server
-    runs elsewhere."""
+    """The components of a lost host.
+
+    `members` are store members and `others` are stateless components. `servers_left` is whether an
+    API server runs on another host.
+    """
 
     members: Sequence[str]
     others: Sequence[str]
@@ -71,8 +75,10 @@ class Lost:
         return [*self.members, *self.others]
 
     def changed(self, actors: Sequence[ActorSpec]) -> Iterator[ActorSpec]:
-        """Those that start anew, API servers first. Without the only one all others need its new
-        address."""
+        """Yield the actors to restart, API servers first.
+
+        If the only API server was lost, all of its clients restart to get its new address.
+        """
         for actor in sorted(actors, key=lambda actor: actor.kind != SERVER):
             if actor.name in self.others or not (self.servers_left or actor.kind == STORE):
                 yield actor

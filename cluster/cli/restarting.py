@@ -1,4 +1,4 @@
-"""Restarts components one after another, so that the cluster keeps working."""
+"""Restarts components one at a time, so that the cluster stays available."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ ORDER = (
     "store", "api-server", "controller-manager", "scheduler", "fleet", "node", PUBLISHED_PORTS,
     REGISTRY, *per_host.KINDS,
 )  # fmt: skip
-"""Restart order: a component before those that depend on it."""
+"""Restart order: each component precedes the components that depend on it."""
 RESTART_S = 60.0
 """How long an actor may take to stop; the supervisor kills it after 25 s."""
 
 
 def in_order(picture: Mapping[str, Any]) -> list[str]:
-    """The names of all actors; of each kind the leader is the last, so that it moves only once."""
+    """Return actor names in restart order. Leaders come last, so leadership moves only once."""
     actors = [(name, entry) for name, entry in picture.items() if entry["kind"] in ORDER]
 
     def rank(actor: tuple[str, Any]) -> tuple[int, bool, str]:
@@ -35,7 +35,7 @@ def in_order(picture: Mapping[str, Any]) -> list[str]:
 
 
 def restart(cluster: ClusterSpec, actor: str, deadline: Deadline) -> None:
-    """Have it stop in order, and wait until it is ready again. Raises CommandError."""
+    """Stop an actor gracefully and wait until it is ready again. Raises CommandError."""
     before = discovery.read(cluster.folder).get(actor, {}).get("pid")
     try:
         control.call(cluster.folder, {"verb": "restart", "name": actor}, timeout_s=RESTART_S)

@@ -1,7 +1,7 @@
-"""The settings that `raykube up` takes from files, checked before anything is started.
+"""Reads and validates the settings files of `raykube up` before the cluster starts.
 
-Raises CommandError for a file that cannot be used. Modules that check them take long to import, so
-they are imported only if there is a file.
+An invalid file raises CommandError. The validating modules are slow to import, so they are imported
+only if a file is given.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def cloud(path: str | None, provider: str) -> Object:
 
 
 def audit_policy(path: str | None) -> str:
-    """The path."""
+    """Validate an audit policy file and return its path."""
     if not path:
         return ""
     from cluster.apiserver.audit.policy import FIELDS, Policy

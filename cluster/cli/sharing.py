@@ -1,4 +1,4 @@
-"""What clusters on the same machines of a Ray cluster must not share: networks and ports."""
+"""Allocates distinct networks and ports to clusters that share the hosts of a Ray cluster."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from cluster.netfilter import machine_routes
 
 
 def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterSpec:
-    """A cluster that has never run: nothing of an older one of its name stays on the machines.
+    """Prepare the hosts for a new cluster, removing the remains of an older one of the same
+    name.
 
-    Raises CommandError if they have no network left.
+    Raises CommandError if the hosts have no free network.
     """
     from actors.hosts import ray as ray_host
 
@@ -35,7 +36,7 @@ def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterS
 
 
 def free_network(own: int, taken: set[int]) -> int:
-    """Its own if it can be. Raises CommandError."""
+    """Return a free network, preferring `own`. Raises CommandError."""
     for network in (own, *clusters.NETWORKS):
         if network not in taken:
             return network
@@ -44,7 +45,10 @@ def free_network(own: int, taken: set[int]) -> int:
 
 
 def networks(folder: str, below_10: bool) -> list[int]:
-    """Those of other clusters on this machine, running or not, and what is routed `below_10`."""
+    """Return the networks of this host's other clusters, running or stopped.
+
+    With `below_10`, also include the networks in 10.0.0.0/8 that have a route.
+    """
     siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
     notes = [each / name for each in siblings for name in ("cluster.json", HOME)]
     noted = [json.loads(note.read_text())["network"] for note in notes if note.exists()]
@@ -61,13 +65,13 @@ def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:
 
 
 def with_ports(cluster: ClusterSpec, used: Sequence[Machine], *, is_new: bool) -> ClusterSpec:
-    """Each instance at a port of its own; those that have one keep it. Raises HostUnavailable."""
+    """Assign a free port to each instance that has none yet. Raises HostUnavailable."""
     usual = {
         address: {place: port for place, port in ports.items() if place not in cluster.ports}
         for address, ports in usual_ports(layout(cluster, used)).items()
     }
     asked = [(each, usual[each.address]) for each in used if usual.get(each.address)]
-    if not is_new and not cluster.ports:  # from before there was a choice
+    if not is_new and not cluster.ports:  # The cluster predates port allocation.
         return replace(
             cluster, ports={place: p for _, ports in asked for place, p in ports.items()}
         )

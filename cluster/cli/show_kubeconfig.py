@@ -1,4 +1,4 @@
-"""`raykube kubeconfig`: the administrator's kubeconfig on standard output."""
+"""`raykube kubeconfig`: prints the administrator's kubeconfig."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The verbs of `raykube nodes`: simulated nodes, made through the API."""
+"""Subcommands of `raykube nodes` for simulated nodes, which are created through the API."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def simulate(
 
 
 def is_tainted(cluster: compose.ClusterSpec) -> bool:
-    """Pods that know nothing of it are not to land where nothing really runs."""
+    """Return whether to taint simulated nodes, so that ordinary pods stay on the real nodes."""
     return cluster.nodes > 0
 
 
@@ -97,7 +97,7 @@ def add(
     wait_s: float,
     progress: Progress,
 ) -> None:
-    """Make the nodes and wait until their fleets have made them Ready. Raises CommandError."""
+    """Create the nodes and wait until their fleets report them Ready. Raises CommandError."""
     fleets = _fleets(cluster)
 
     async def work(client: Client) -> None:
@@ -131,7 +131,7 @@ def _fleets(cluster: compose.ClusterSpec) -> list[str]:
 
 
 def _add_fleet(cluster: compose.ClusterSpec) -> str:
-    """The name of a new actor that simulates nodes; it starts by itself. Raises CommandError."""
+    """Add a fleet actor, which the supervisor starts, and return its name. Raises CommandError."""
     try:
         spec = compose.fleet(cluster, discovery.read(cluster.folder), authority_of(cluster))
         control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})
@@ -164,7 +164,7 @@ def _put_rules(cluster: compose.ClusterSpec, path: str) -> None:
 
 
 def remove(name: str, nodes: Sequence[str], everything: bool) -> None:
-    """Raises CommandError, with nothing removed, for a node that is none of ours."""
+    """Remove simulated nodes. Raises CommandError, removing none, if a node is not simulated."""
     cluster = clusters.load(name)
 
     async def work(client: Client) -> list[str]:
@@ -183,7 +183,7 @@ def remove(name: str, nodes: Sequence[str], everything: bool) -> None:
 
 
 def with_api(cluster: compose.ClusterSpec, work: Callable[[Client], Awaitable[T]]) -> T:
-    """What `work` returns, given a client of the administrator's."""
+    """Run `work` with an administrator's API client and return its result."""
 
     async def run() -> T:
         config = ClientConfig.from_kubeconfig(cluster.path("kubeconfig"))

@@ -1,7 +1,7 @@
-"""`cluster.json`: a cluster's specification, and the format of its folder.
+"""`cluster.json`: a cluster's spec and the format version of its directory.
 
-The format's number grows when an older raykube could no longer read the folder. Folders without a
-number have format 1.
+The version is incremented when an older raykube can no longer read the directory. A directory
+without a version has format 1.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ def write(cluster: ClusterSpec) -> None:
 
 
 def saved_folder(folder: Path) -> str:
-    """Where the folder was when its cluster last started."""
+    """Return the path that the directory had when its cluster last started."""
     return str(json.loads((folder / _NAME).read_text())["folder"])
 
 
 def read(folder: Path) -> ClusterSpec:
-    """The specification as it was saved, at the place where the folder is now.
+    """Read the saved spec, with its path set to the directory's current location.
 
-    Raises FileNotFoundError, and CommandError for a folder that only a newer raykube can read.
+    Raises FileNotFoundError, or CommandError if only a newer raykube can read the directory.
     """
     saved = json.loads((folder / _NAME).read_text())
     found, writer = saved.pop("format", 1), saved.pop("written_by", "0.1.0")

@@ -33,7 +33,7 @@ FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
     "service_cluster_ip_range", "api_port",
 )  # fmt: skip
-"""Fields that cannot change after the cluster was made."""
+"""Fields that cannot change after the cluster is created."""
 _FIELDS = {
     "backup_every": "backup_every_s",
     "kubelet_config": "kubelet",
@@ -41,11 +41,11 @@ _FIELDS = {
     "pod_network": "pod_networks",
     "scheduler_config": "scheduler_configuration",
 }
-"""From options to fields, where the names differ."""
+"""Maps option names to field names where they differ."""
 
 
 def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
-    """Does nothing if it runs already. Raises CommandError."""
+    """Start the cluster unless it is already running. Raises CommandError."""
     if (code := elsewhere.route(name, ray_address, elsewhere.Need.START, {})) is not None:
         sys.exit(code)
     cluster, progress = clusters.load(name), Progress(quiet=quiet)
@@ -82,7 +82,7 @@ def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
 
 
 def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
-    """Raises CommandError for what would lose something that the cluster has."""
+    """Apply changed options to the spec. Raises CommandError if a change would lose state."""
     for field in FIXED:
         if wanted.get(field, getattr(cluster, field)) != getattr(cluster, field):
             raise _refusal(cluster, field, wanted[field])
@@ -104,10 +104,10 @@ def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
 
 
 def _start(cluster: ClusterSpec, ray_address: str, deadline: Deadline, progress: Progress) -> None:
-    """What fails leaves the cluster's folder as it is. Raises CommandError."""
+    """Start a stopped cluster. A failure leaves its directory unchanged. Raises CommandError."""
     clusters.reserve(cluster)
     if (head := ray_head.load(cluster.folder)) is not None:
-        ray_head.end(head)  # what is left of it
+        ray_head.end(head)  # Stop its remaining processes.
     clusters.check_addresses(cluster)
     host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
     if cluster.pod_networks and entering.is_for_this_user():
@@ -133,13 +133,13 @@ def _namespaces() -> namespaces.Namespaces:
 
 
 def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:
-    """Actors that were added while it ran belong to the cluster from now on."""
+    """Add the fleets that were created at runtime to the cluster spec."""
     fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
     return replace(cluster, fleets=max(cluster.fleets, len(fleets)))
 
 
 def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
-    """Certificates are new. Returns the file if it is not kubectl's usual one."""
+    """Merge the new certificates into the kubeconfig. Return its path unless it is the default."""
     noted = connections.recorded(cluster)
     path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
     config = kubeconfig.read(Path(cluster.path("kubeconfig")))

@@ -1,4 +1,4 @@
-"""Starts a cluster from its folder, for `up` and `start`."""
+"""Starts a cluster from its directory, for `up` and `start`."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ from cluster.cli.rootless import namespaces
 
 _LONGER = "try again with a longer --wait, or with --retain to see what runs"
 LONGEST_S = 600.0
-"""The limit with `--wait 0`, for the steps that the command cannot skip."""
+"""Timeout with `--wait 0` for the steps that the command cannot skip."""
 
 
 class Deadline:
-    """The time limit of `--wait`, for all phases of a start. 0: wait only where needed."""
+    """The `--wait` timeout, shared by all startup phases. With 0, only mandatory steps wait."""
 
     def __init__(self, wait_s: float) -> None:
         self.wait_s = wait_s
@@ -49,7 +49,7 @@ class Deadline:
         return max(0.0, self._ends_s - time.monotonic())
 
     def failure(self, error: Exception, hint: str) -> CommandError:
-        """The error to show if a phase ended with `error`."""
+        """Return the error to show for a phase that failed with `error`."""
         if self.left_s() > 0:
             return CommandError(str(error), hint=hint)
         text = f"not ready after {self.wait_s:.0f} s: {error}"
@@ -65,9 +65,10 @@ def start(
     *,
     must: bool,
 ) -> compose.ClusterSpec:
-    """The cluster as it is now. `must`: pods have networks of their own, or nothing is started.
+    """Start the cluster and return its updated spec.
 
-    Raises HostUnavailable, CommandError.
+    With `must`, nothing starts unless pods can have their own networks. Raises HostUnavailable or
+    CommandError.
     """
     namespaces.record(cluster.folder, os.environ)
     private = not ray_address
@@ -87,10 +88,10 @@ def start(
 
 
 def _start_head(cluster: compose.ClusterSpec, deadline: Deadline) -> ray_head.RayHead:
-    """Ray's own import takes half a second: it runs beside the head's start.
+    """Start the Ray head while importing Ray, which takes half a second, in a thread.
 
-    Ray reads its environment once, while it is imported: one that is set later counts for nothing,
-    and the head would refuse this process as a stranger.
+    Ray reads its environment once, on import, so the variables must be set first. Otherwise the
+    head would reject this process as unauthenticated.
     """
     os.environ.update(ray_head.client_environment(cluster.folder))
     threading.Thread(target=importlib.import_module, args=("ray",), daemon=True).start()
@@ -108,7 +109,7 @@ def _launch(
     *,
     must: bool,
 ) -> compose.ClusterSpec:
-    """In the Ray cluster that this process has joined."""
+    """Launch the cluster on the Ray cluster that this process is connected to."""
     from actors.hosts import ray as ray_host
 
     if ray_host.is_running(cluster.name):
@@ -118,7 +119,7 @@ def _launch(
             code=EXISTS,
         )
     live = ray_host.machines()
-    own = ray_host.own_machine(live)  # where this folder is
+    own = ray_host.own_machine(live)  # The host of the cluster directory.
     used = machines.return_to(machines.recall(cluster.folder), live)
     there = [machine for machine in used if not machine.away]
     is_new = not _has_started(cluster)
@@ -144,7 +145,7 @@ def _launch(
 
 
 def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose.ClusterSpec:
-    """With what commands on other machines need to find it, if Ray is not the cluster's own."""
+    """Add to the spec what commands on other hosts need to find a cluster on an external Ray."""
     from actors.hosts import ray_cluster
 
     if address == cluster.ray_address:
@@ -156,19 +157,19 @@ def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose
 def _keys(
     cluster: compose.ClusterSpec, restore: str | None, used: Sequence[Machine]
 ) -> compose.Keys:
-    """Those of the cluster; of a new one those of its backup, or new ones."""
+    """Return the cluster's keys. A new cluster uses the keys of its backup, or generates keys."""
     if _has_started(cluster):
         return key_files.read(cluster, used)
     return compose.new_keys(cluster.name, _keys_of(restore))
 
 
 def _has_started(cluster: compose.ClusterSpec) -> bool:
-    """Or has at least begun to: then it has keys, and perhaps members with disks."""
+    """Return whether a start has ever begun. If so, keys and possibly store data exist."""
     return Path(cluster.path("store-members")).exists()
 
 
 def _keys_of(restore: str | None) -> bytes:
-    """The keys of the secrets in a backup, where they stand beside it."""
+    """Return the Secret encryption keys saved next to a backup, if any."""
     from cluster.cli import store_backup
 
     path = Path(store_backup.keys_of(restore)) if restore else None
@@ -176,9 +177,9 @@ def _keys_of(restore: str | None) -> bytes:
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> None:
-    """Keep what other commands need without Ray, and what the next start needs."""
+    """Save the files that the next start needs, and that other commands use without Ray."""
     for renewed in Path(cluster.path("pki")).glob(f"*{KEPT}"):
-        renewed.unlink()  # the plan has newer certificates
+        renewed.unlink()  # The plan has newer certificates.
     key_files.write(cluster, plan.keys)
     connections.save(cluster, plan)
     Path(cluster.path("ray-address")).write_text(ray_address, encoding="utf-8")
@@ -188,14 +189,14 @@ def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> 
 
 
 def ray_address_of(cluster: compose.ClusterSpec) -> str:
-    """Of the Ray cluster that it was started on; "" if it had one of its own."""
+    """Return the address of the external Ray cluster last used, or "" for a private one."""
     path = Path(cluster.path("ray-address"))
     address = path.read_text(encoding="utf-8") if path.exists() else ""
     return "" if address == cluster.ray_address else address
 
 
 def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
-    """Raises CommandError, which names what is not ready."""
+    """Wait until all components are ready. Raises CommandError naming those that are not."""
     expected = Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
     expected += supervisors.standby_names(cluster)
     with progress.step(f"Waiting until {len(expected)} components are ready"):
@@ -212,9 +213,9 @@ def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progr
 
 
 def unready(folder: str, expected: list[str]) -> list[str]:
-    """A line for each component that is not ready yet, with what it says of itself.
+    """Return a line for each component that is not ready, with the status that it reports.
 
-    Those whose machine is away are not waited for.
+    Components on unavailable hosts are skipped.
     """
     picture = discovery.read(folder)
     lines = []

@@ -1,4 +1,4 @@
-"""Finds out whether a cluster runs, from its sockets and not from its files."""
+"""Determines whether a cluster is running by probing its sockets rather than its files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster.compose import ClusterSpec
 class State(StrEnum):
     RUNNING = "running"
     STARTING = "starting"
-    """Ray runs, but the supervisor does not yet, or is being restarted."""
+    """Ray is running, but the supervisor has not started yet or is restarting."""
     STOPPED = "stopped"
 
 
@@ -26,12 +26,12 @@ def of(cluster: ClusterSpec) -> State:
 
 
 def exists_stopped(name: str) -> bool:
-    """Whether there is such a cluster, and it is stopped."""
+    """Return whether the cluster exists and is stopped."""
     return name in clusters.names() and of(clusters.load(name)) is State.STOPPED
 
 
 def accepts(address: str) -> bool:
-    """Whether somebody listens there, on this machine."""
+    """Return whether a local address accepts connections."""
     host, _, port = address.rpartition(":")
     try:
         with socket.create_connection((host, int(port)), timeout=5.0):

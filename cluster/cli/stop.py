@@ -7,7 +7,7 @@ from cluster.cli.progress import Progress
 
 
 def run(name: str, everything: bool, force: bool, quiet: bool) -> None:
-    """Stop one cluster, or all of this user's. Raises CommandError."""
+    """Stop one cluster, or all of the user's clusters. Raises CommandError."""
     progress = Progress(quiet=quiet)
     for each in clusters.names() if everything else [name]:
         cluster = clusters.load(each)

@@ -1,6 +1,6 @@
-"""`raykube store`: options and help; what the verbs do is in the modules `store_*`, imported late.
+"""Options and help of `raykube store`. The `store_*` modules implement it and load lazily.
 
-A module that has commands of its own adds them here: `store.add_command(...)`.
+A module with its own commands registers them with `store.add_command(...)`.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ def _run(module: str, verb: str, **options: Any) -> None:
 
 @click.group(epilog=EXIT_CODES)
 def store() -> None:
-    """Look after the store (the etcd role): its members, who leads."""
+    """Manage the store (the equivalent of etcd): members, leadership and backups."""
 
 
 @store.command("members")
 @of_copy
 @OUTPUT
 def members(**options: Any) -> None:
-    """List the members: their ids and addresses, and who votes."""
+    """List the members with their IDs, addresses and voting status."""
     _run("members", "show_members", **options)
 
 
@@ -43,7 +43,7 @@ def status(**options: Any) -> None:
 @of_cluster
 @click.argument("member")
 def move_leader(**options: Any) -> None:
-    """Hand leadership to MEMBER, e.g. `raykube store move-leader store-1`."""
+    """Transfer leadership to MEMBER, e.g. `raykube store move-leader store-1`."""
     _run("members", "move_leader", **options)
 
 
@@ -51,14 +51,15 @@ def move_leader(**options: Any) -> None:
 @of_cluster
 @click.argument("member")
 @click.option("--wait", type=Seconds(), default="5m", show_default=True,
-              help="How long copying the data from the others may take.")  # fmt: skip
+              help="Timeout for copying the data from the other members.")  # fmt: skip
 @click.option("--if-foreign", is_flag=True, hidden=True,
               help="Only if the member responds with an id that the store lacks.")  # fmt: skip
 def replace_member(**options: Any) -> None:
-    """Copy the data to MEMBER from the others, if its folder is damaged or lost.
+    """Rebuild MEMBER from the other members if its data directory is damaged or lost.
 
-    The member is removed and added again with an empty folder, and votes once it has all data. Its
-    old folder is renamed, not deleted. If the command is interrupted, run it again.
+    The member is removed and added again with an empty directory, and becomes a voter once it has
+    caught up. Its old directory is renamed, not deleted. If the command is interrupted, run it
+    again.
     """
     _run("replace", "replace_member", **options)
 
@@ -77,17 +78,17 @@ def snapshot(**options: Any) -> None:
 @store.command("restore", epilog=EXIT_CODES)
 @click.argument("file", type=click.Path(exists=True, dir_okay=False))
 @click.option("--to", required=True, metavar="FOLDER", type=click.Path(file_okay=False),
-              help="Create the members' folders in this one.")  # fmt: skip
+              help="Parent directory for the members' data directories.")  # fmt: skip
 @click.option("--member", required=True, multiple=True, metavar="NAME=HOST:PORT",
-              help="A member of the new store, and where the others reach it; repeat.")  # fmt: skip
+              help="A member of the new store and its peer address. Can be repeated.")  # fmt: skip
 @click.option("--bump-revision", type=click.IntRange(0), default=0, metavar="N",
-              help="Add N to the revision and compact all before it, so that watchers that have "
-              "seen newer revisions than FILE has start anew.")  # fmt: skip
+              help="Add N to the revision and compact all earlier revisions, so that watchers that "
+              "have seen newer revisions than FILE contains list again.")  # fmt: skip
 @click.option("--skip-hash-check", is_flag=True,
-              help="Accept a database that was copied from a data folder of etcd.")  # fmt: skip
+              help="Accept a database that was copied from an etcd data directory.")  # fmt: skip
 def restore(**options: Any) -> None:
-    """Create the data folders of a new store from FILE, a backup of this store or of an etcd.
+    """Create the data directories of a new store from FILE, a raykube or etcd backup.
 
-    For a whole cluster use `raykube up --restore FILE`.
+    To restore a whole cluster, use `raykube up --restore FILE`.
     """
     _run("backup", "restore_folders", **options)

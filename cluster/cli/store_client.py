@@ -18,7 +18,7 @@ TIMEOUT_S = 10.0
 
 
 def run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
-    """What `work` returns, given a client that is started. Raises CommandError."""
+    """Run `work` with a started store client and return its result. Raises CommandError."""
     hint = f"see `raykube store status --name {cluster.name}`"
     try:
         return asyncio.run(_run(cluster, work))

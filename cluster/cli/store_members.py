@@ -64,7 +64,7 @@ def move_leader(name: str, member: str) -> None:
 
 
 def find(members: Sequence[Member], name: str) -> Member:
-    """Raises CommandError if no member has this name."""
+    """Return the member with this name. Raises CommandError if there is none."""
     for member in members:
         if member.name == name:
             return member

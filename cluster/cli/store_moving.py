@@ -1,4 +1,4 @@
-"""A member of the store whose machine is lost gets another one."""
+"""Moves a store member from a lost host to another host."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from cluster.compose import ClusterSpec
 
 
 def is_away(cluster: ClusterSpec, member: str) -> bool:
-    """Whether its machine has left the Ray cluster."""
+    """Return whether the member's host has left the Ray cluster."""
     return bool(discovery.read(cluster.folder).get(member, {}).get("phase") == Phase.AWAY)
 
 
 def move(cluster: ClusterSpec, member: str) -> ActorSpec:
-    """What is to run on the new machine. The cluster's folder says from now on that it is there.
+    """Record a new host for the member in the cluster directory, and return its actor spec.
 
     Raises CommandError.
     """
@@ -44,7 +44,7 @@ def move_per_host_actors(cluster: ClusterSpec) -> None:
 
 @contextlib.contextmanager
 def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
-    """Part of its Ray cluster, which has these machines now. Errors become CommandError."""
+    """Connect to the cluster's Ray and yield the live hosts. Errors become CommandError."""
     from actors.hosts import ray as ray_host
 
     try:
@@ -71,7 +71,7 @@ def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSp
 def planned(
     cluster: ClusterSpec, used: Sequence[Machine], live: Sequence[Machine], *later: Machine
 ) -> compose.Plan:
-    """The cluster's folder says from now on what is where. `later`: machines beside `used`."""
+    """Plan the cluster and save the placement. `later` are hosts in addition to `used`."""
     from actors.hosts import ray as ray_host
 
     cluster = clusters.save(sharing.with_ports(cluster, [*used, *later], is_new=False))
@@ -81,6 +81,6 @@ def planned(
 
 
 def choose(taken: Sequence[Machine], live: Sequence[Machine]) -> Machine:
-    """The live machine with the fewest members."""
+    """Return the live host with the fewest members."""
     pins = [machine.pin for machine in taken]
     return min(live, key=lambda each: (pins.count(each.pin), each.address))

@@ -1,9 +1,9 @@
-"""`raykube store replace-member`: a member whose folder is damaged or lost gets a new one.
+"""`raykube store replace-member`: rebuilds a member whose data directory is damaged or lost.
 
-Remove it, add it again as a learner at the same address, have the supervisor start it as that one
-(it then sets its folder aside and copies the state from the others), wait until it is in sync, have
-it vote. Each step looks first whether it is done already, so the command can be interrupted and
-repeated. The store refuses what would cost it its majority.
+The member is removed and added again as a learner at the same address. The supervisor restarts it
+with the new identity, so it renames its old directory and copies the state from its peers. Once it
+has caught up, it is promoted to a voter. Each step is idempotent, so the command can be interrupted
+and repeated. The store rejects any change that would lose its quorum.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from raftstore.errors import (
 from raftstore.types import Member, Members, MemberStatus
 
 SILENT_S = 10.0
-"""How long a member may be silent before it counts as broken: it may just be starting."""
+"""How long a member may be unresponsive before it counts as broken. It may still be starting."""
 POLL_S = 0.1
 Configure = Callable[[dict[str, Any]], None]
 
@@ -86,7 +86,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
             client, member, place, configure, progress, wait, is_broken=is_broken
         ).run()
 
-    with files.locked(cluster.folder):  # the supervisor may be at it
+    with files.locked(cluster.folder):  # The supervisor may be replacing it too.
         replaced = store_client.run(cluster, work)
         store_moving.move_per_host_actors(clusters.load(name))
     if replaced:
@@ -106,7 +106,7 @@ async def _is_foreign(place: Place, client: StoreClient) -> bool:
 
 
 async def _check_majority(client: StoreClient) -> None:
-    """Before anything says that a member is elsewhere. Raises CommandError."""
+    """Raise CommandError if the store has no quorum. Called before a move is recorded."""
     try:
         await client.member_list()
     except Unavailable as error:
@@ -126,7 +126,9 @@ def _set_aside(cluster: compose.ClusterSpec, member: str) -> Sequence[Path]:
 
 @dataclass
 class Replacement:
-    """Of one member. `configure`: have the supervisor start it with these settings."""
+    """The replacement of one member. `configure` makes the supervisor start it with new
+    settings.
+    """
 
     client: StoreClient
     name: str
@@ -136,10 +138,12 @@ class Replacement:
     wait_s: float
     silent_s: float = SILENT_S
     is_broken: Callable[[], bool] = lambda: False
-    """Whether the member says itself that it has to be replaced."""
+    """Whether the member itself reports that it must be replaced."""
 
     async def run(self) -> bool:
-        """Whether there was anything to do. Raises CommandError, StoreError."""
+        """Replace the member and return whether that was needed. Raises CommandError,
+        StoreError.
+        """
         found = await self._found()
         if found is not None and await self._is_healthy(found):
             if not found.learner:
@@ -151,8 +155,11 @@ class Replacement:
         return True
 
     async def _found(self) -> Member | None:
-        """The member as the store knows it: by its address, since it may not have started, or by
-        its name, since it may have had another address."""
+        """Find the member in the store's member list.
+
+        Match by address first, since a member that has not started has no name, and then by name,
+        since its address may have changed.
+        """
         members = (await self._members()).members
         known = [m for m in members if self.place.peer in m.peer_addresses]
         return next(iter(known + [m for m in members if m.name == self.name]), None)
@@ -204,7 +211,9 @@ class Replacement:
                 return added.member
 
     async def _is_healthy(self, found: Member) -> bool:
-        """Whether it answers as the member that the store knows, within a time."""
+        """Return whether the member responds in time with the identity that the store has for
+        it.
+        """
         if not found.name:
             return False
         with self.progress.step(f"Asking {self.name} how it is"):
@@ -227,7 +236,7 @@ class Replacement:
         return status is not None and status.healthy and status.member_id == found.id
 
     async def _promote(self, found: Member) -> None:
-        """Once it answers and has caught up."""
+        """Promote the learner to a voter once it responds and has caught up."""
         deadline_s = time.monotonic() + self.wait_s
         refusal: StoreError | None = None
         while time.monotonic() < deadline_s:

@@ -1,4 +1,4 @@
-"""`raykube unit`: a unit for systemd that starts a cluster with its machine."""
+"""`raykube unit`: prints a systemd unit that starts a cluster at boot."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ _USER = {
 
 
 def run(name: str) -> None:
-    """Raises CommandError if there is no such cluster."""
+    """Print the unit. Raises CommandError if there is no such cluster."""
     clusters.directory_here(name)
     words = _ROOT if os.geteuid() == 0 else _USER
     values = {
@@ -61,5 +61,5 @@ def run(name: str) -> None:
 
 
 def _escaped(text: str) -> str:
-    """As systemd reads it within quotes."""
+    """Escape text for a quoted string in a systemd unit."""
     return text.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")

@@ -273,7 +273,7 @@ def _controllers(given: str) -> str:
 
 
 def _groups(given: Sequence[str]) -> list[str]:
-    """Raises CommandError, as `_controllers` does."""
+    """Validate the controller groups. Raises CommandError."""
     names = [name for group in given for name in _controllers(group).split(",")]
     if len(set(names)) < len(names):
         raise CommandError("a controller runs in one group only", code=USAGE)

@@ -1,4 +1,4 @@
-"""`raykube upgrade`: restarts a running cluster on the code that is installed now."""
+"""`raykube upgrade`: restarts a running cluster on the currently installed version."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from cluster.cli.starting import Deadline
 
 
 def run(name: str, wait: float, quiet: bool) -> None:
-    """Pods run on, and nothing that was written is lost. Raises CommandError."""
+    """Restart all components without stopping pods or losing writes. Raises CommandError."""
     cluster, progress, deadline = clusters.load(name), Progress(quiet=quiet), Deadline(wait)
     if state.of(cluster) is not state.State.RUNNING:
         hint = "`raykube start` starts it with the code that is installed now"
@@ -42,12 +42,12 @@ def run(name: str, wait: float, quiet: bool) -> None:
     for actor in restarting.in_order(discovery.read(cluster.folder)):
         with progress.step(f"Restarting {actor}"):
             restarting.restart(cluster, actor, deadline)
-    start.refresh_kubeconfig(cluster)  # API servers may have an address now that they had not
+    start.refresh_kubeconfig(cluster)  # The API servers may have gained an address.
     progress.say(f"Cluster {name} runs the code that is installed now.")
 
 
 def check_installation(cluster: compose.ClusterSpec) -> None:
-    """Raises CommandError if the cluster's processes would not find the code of this command."""
+    """Raise CommandError if the cluster runs from a different installation than this command."""
     head, spec = ray_head.load(cluster.folder), importlib.util.find_spec("ray")
     there = ray_head.installation(head) if head is not None else ""
     here = os.path.dirname(spec.origin) if spec is not None and spec.origin else ""

@@ -1,7 +1,7 @@
-"""From a cluster's specification to the actors that make it up: the one place that knows them all.
+"""Turns a cluster spec into actor specs. This is the only package that knows all components.
 
-Pure: it decides names, addresses, certificates and configs; hosts start what it returns. One file
-says how the actors of one kind are made (`store`, `servers`, `control`, `nodes`); what they share
+It is pure: it decides names, addresses, certificates and configs, and the hosts start the result.
+There is one module per kind of actor (`store`, `servers`, `control`, `nodes`), and the shared code
 is in `actor_spec_builder`.
 """
 
@@ -33,7 +33,7 @@ MODULES = (
     "cluster.proxy.policies.server",
     "cluster.dns.server",
 )
-"""Where the components are; processes that will run one can import them beforehand."""
+"""The modules of the components, which worker processes can preload."""
 
 __all__ = [
     "API_PORT",

@@ -1,4 +1,4 @@
-"""Builds the specs of all actors of a cluster, with their certificates and the files of these."""
+"""Builds the specs of a cluster's actors, including their certificate files."""
 
 from __future__ import annotations
 
@@ -13,21 +13,22 @@ from cluster.compose.layout import Instance, Layout, own_port
 from cluster.pki import Authority, KeyPair
 
 HOME = "home.json"
-"""The file that says, on other machines, on which one the cluster's folder is."""
+"""The file that records, on other hosts, which host holds the cluster directory."""
 ENCRYPTION = ("pki", "encryption.yaml")
-"""The file in a cluster's folder with the keys of encrypted Secrets."""
+"""The file in the cluster directory that holds the Secret encryption keys."""
 FRONT_PROXY = "front-proxy-client"
-"""The identity that an aggregated API server trusts to name the user of a request; so does ours,
-behind another one. It has an authority of its own."""
+"""The identity that an aggregated API server trusts to assert the user of a request. Our API server
+also trusts it when running behind another one. It has a separate CA.
+"""
 ELECTION = {"lease_s": 4.0, "renew_s": 3.0, "retry_s": 1.0}
-"""Shorter than upstream's 15/10/2 s, for a quick change of leader; it costs a few more writes."""
+"""Shorter than upstream's 15/10/2 s for faster failover, at the cost of a few more writes."""
 
 Files = tuple[tuple[str, bytes], ...]
-"""Paths and contents."""
+"""Pairs of file path and content."""
 
 
 class ActorSpecBuilder:
-    """Of one cluster. Holds its authority, which signs the certificates."""
+    """Builds the actor specs of one cluster, and holds the CA that signs their certificates."""
 
     def __init__(self, cluster: ClusterSpec, placed: Layout, keys: Keys) -> None:
         self.cluster, self.layout, self.keys = cluster, placed, keys
@@ -36,7 +37,7 @@ class ActorSpecBuilder:
         self._front_client = self._front.issue(FRONT_PROXY)
 
     def identity(self, name: str, pair: KeyPair) -> tuple[dict[str, str], Files]:
-        """TLS paths for a config, and the files that must stand there."""
+        """Return the TLS paths for a config, and the files to write at those paths."""
         paths = {
             "ca": self.cluster.path("pki", "ca.crt"),
             "cert": self.cluster.path("pki", f"{name}.crt"),
@@ -48,7 +49,7 @@ class ActorSpecBuilder:
     def client(
         self, actor: str, user: str, groups: Sequence[str] = ()
     ) -> tuple[dict[str, Any], Files]:
-        """An API client's config under the identity `user`, and its files."""
+        """Return an API client config for the identity `user`, and its files."""
         tls, files = self.identity(f"{actor}-client", self.authority.issue(user, groups))
         return {"servers": self.layout.api_urls, **tls}, files
 
@@ -64,13 +65,13 @@ class ActorSpecBuilder:
         return ActorSpec(placed.name, kind, tuple(components), placed.machine.pin, files, log_file)
 
     def _about(self) -> Files:
-        """What other machines know of the cluster."""
+        """Return the file that describes the cluster to other hosts."""
         known = {"home": self.cluster.home, "network": self.cluster.network}
         path = self.cluster.path(HOME)
         return ((path, json.dumps(known).encode()),) if self.cluster.home else ()
 
     def front_proxy(self) -> tuple[dict[str, Any], Files]:
-        """The part of an API server's config that is about other API servers, and its files."""
+        """Return the aggregation section of an API server's config, and its files."""
         names = ("front-proxy-ca.crt", "front-proxy-client.crt", "front-proxy-client.key")
         ca, cert, key = (self.cluster.path("pki", name) for name in names)
         client = self._front_client
@@ -84,7 +85,7 @@ class ActorSpecBuilder:
     def pages(
         self, placed: Sequence[Instance], one: Instance, port: int
     ) -> tuple[dict[str, Any], Files]:
-        """Where one tells its metrics, and the files of its certificate."""
+        """Return the config of an instance's metrics endpoint, and its certificate files."""
         pair = self.authority.issue(f"raykube:{one.name}", names=[one.address, "localhost"])
         tls, files = self.identity(f"{one.name}-server", pair)
         return {"address": f"{one.address}:{own_port(placed, one, port)}", "tls": tls}, files

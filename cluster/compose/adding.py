@@ -1,4 +1,4 @@
-"""Actors for a cluster that runs already."""
+"""Builds the specs of actors that are added to a running cluster."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> Acto
 
 
 def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority) -> ActorSpec:
-    """The first fleet, on the machine of an API server. `picture`: see `actors.discovery`.
+    """Build the first fleet's spec, placed on the host of an API server.
 
-    Raises ValueError if no API server has an address yet.
+    For `picture`, see `actors.discovery`. Raises ValueError if no API server has an address yet.
     """
     servers = tuple(
         _placed(name, entry)
@@ -55,21 +55,22 @@ def _placed(name: str, entry: Mapping[str, Any]) -> Instance:
 
 @dataclass(frozen=True)
 class Growth:
-    """What makes further nodes of a cluster. It is used on machines that have the authority's key:
-    those of controller managers."""
+    """Builds the specs of additional nodes. It needs the CA key, which controller manager hosts
+    have.
+    """
 
     spec: ClusterSpec
     api_servers: tuple[Instance, ...]
 
     @classmethod
     def from_dict(cls, given: Mapping[str, Any]) -> Growth:
-        """As JSON has it: `{spec, api_servers}`."""
+        """Parse the JSON form `{spec, api_servers}`."""
         servers = [{**each, "machine": Machine(**each["machine"])} for each in given["api_servers"]]
         spec = ClusterSpec.from_dict(given["spec"])
         return cls(spec, tuple(Instance(**each) for each in servers))
 
     def usual_ports(self, index: int, machine: Machine) -> dict[str, int]:
-        """Of a node there: see `layout.usual_ports`."""
+        """Return the default ports of a node on this host. See `layout.usual_ports`."""
         placed = Instance(f"node-{index}", machine, machine.address)
         return usual_ports(Layout((), (), (), (), (placed,), ()))[machine.address]
 
@@ -80,7 +81,9 @@ class Growth:
         labels: Mapping[str, str],
         ports: Mapping[str, int],
     ) -> ActorSpec:
-        """On a machine that has no other node of this cluster. `ports`: see `ClusterSpec.ports`."""
+        """Build the spec of a host's only node in this cluster. For `ports`, see
+        `ClusterSpec.ports`.
+        """
         instance = Instance(f"node-{index}", machine, machine.address)
         (placed,) = with_ports([instance], ports)
         layout = Layout((), self.api_servers, (), (), (placed,), (), self.spec.api_port)

@@ -28,7 +28,7 @@ KEYS = ".encryption.yaml"
 """The suffix of the file with the keys of the Secrets in a backup."""
 QUORUM_S = 10.0
 PIECE_S = 30.0
-"""How long a member may take for one piece of a backup."""
+"""Timeout for a member to send one chunk of a backup."""
 RETRY_S = 30.0
 _TIME = "%Y%m%dT%H%M%SZ"
 

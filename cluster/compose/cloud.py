@@ -1,4 +1,4 @@
-"""What the cloud provider adds to the actors of controller managers and nodes."""
+"""The cloud provider's components in controller manager and node actors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _EBS = "cluster.cloud.providers.aws"
 def beside_manager(
     builder: ActorSpecBuilder, manager: Instance, beside: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """`beside`: the config of the manager, whose identity they share."""
+    """Return the cloud components of a manager. They share the identity in its config, `beside`."""
     cluster, managers = builder.cluster, builder.layout.controller_managers
     components = []
     if cluster.cloud_provider and manager in managers[: cluster.controller_managers]:
@@ -30,7 +30,11 @@ def beside_manager(
 
 
 def _manager(builder: ActorSpecBuilder, manager: Instance, beside: dict[str, Any]) -> ComponentSpec:
-    """It has client-go's default election: a cloud can wait, and each renewal is a write."""
+    """Build the cloud controller manager's spec.
+
+    It uses client-go's default election timing: fast failover is not needed, and each lease renewal
+    is a write.
+    """
     port = own_port(builder.layout.controller_managers, manager, CLOUD_MANAGER_PORT)
     config = {
         "name": manager.name,
@@ -63,7 +67,7 @@ def _settings(builder: ActorSpecBuilder) -> dict[str, Any]:
 def on_node(
     builder: ActorSpecBuilder, node: Instance, client: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """`client`: the kubelet's."""
+    """Return the cloud components of a node. `client` is the kubelet's client config."""
     if builder.cluster.cloud_provider != "aws":
         return []
     socket = os.path.join(builder.cluster.node_folder(node.name), "plugins_registry", "ebs.sock")

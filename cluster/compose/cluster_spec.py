@@ -1,4 +1,4 @@
-"""What a cluster consists of: the options of `raykube up`, and its addresses and paths."""
+"""The cluster spec: the options of `raykube up`, and the addresses and paths derived from them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery import address_pools, ip_families
 from cluster.machinery.ip_families import IPV6
 
 MAX_GROUPS = 4
-"""How many groups of controller managers there may be, beside the first."""
+"""Maximum number of controller manager groups in addition to the default group."""
 MAX_NODES = 200
 DOMAIN = "cluster.local"
 
@@ -23,15 +23,18 @@ def ray_address(network: int) -> str:
 
 
 def _of_node(pods: str, node: int) -> str:
-    """Nodes have 256 addresses of each family."""
+    """Return a node's pod CIDR, which has 256 addresses in either IP family."""
     network = ip_network(pods)
     return f"{network[(node + 1) * 256]}/{network.max_prefixlen - 8}"
 
 
 @dataclass(frozen=True)
 class ClusterSpec:
-    """What a cluster consists of. `network` is A in its addresses (see docs/architecture.md): 127.A
-    is for its components, `pod_range` and `service_cidr` are for pods and Services."""
+    """The specification of a cluster.
+
+    `network` is A in its addresses (see docs/architecture.md). Components use 127.A, pods use
+    `pod_range` and Services use `service_cidr`.
+    """
 
     name: str
     folder: str
@@ -41,23 +44,23 @@ class ClusterSpec:
     members: int = 3
     api_servers: int = 1
     api_port: int = 6443
-    """Another port if some program listens at 6443 on all addresses."""
+    """Differs from the default if another program listens on port 6443 on all addresses."""
     feature_gates: dict[str, bool] = field(default_factory=dict)
     runtime_config: list[str] = field(default_factory=list)
     """The optional resources that the API servers serve."""
     ports: dict[str, int] = field(default_factory=dict)
-    """Where instances listen that share the addresses of machines with other programs: by
-    `NAME@ADDRESS:USUAL_PORT`. Clusters from before there was a choice have the usual ones."""
+    """Ports of instances that share a host's address with other programs, keyed by
+    `NAME@ADDRESS:USUAL_PORT`. Clusters that predate port allocation use the default ports.
+    """
     moved: dict[str, str] = field(default_factory=dict)
-    """Members of the store that left the machine where they were first: the `Machine.pin` of the
-    new one, by their names."""
+    """The `Machine.pin` of the new host of each store member that was moved, by member name."""
     schedulers: int = 2
     controller_managers: int = 2
-    """How many each group has."""
+    """Number of replicas in each group."""
     controllers: str = "*"
-    """Which run, comma-separated; `-NAME` leaves one out."""
+    """Enabled controllers, comma-separated. `-NAME` disables a controller."""
     controller_groups: list[str] = field(default_factory=list)
-    """Names of controllers, comma-separated, that managers of their own run; at most MAX_GROUPS."""
+    """Comma-separated lists of controllers that run in separate managers; at most MAX_GROUPS."""
     nodes: int = 3
     removed_nodes: list[int] = field(default_factory=list)
     """Numbers that the nodes' names skip, because those nodes were removed."""
@@ -68,62 +71,66 @@ class ClusterSpec:
     local_registry: int = 0
     """The port of the image registry on localhost; 0 for no registry."""
     max_nodes: int = 0
-    """How many there may be when pods need them; 0: `nodes`. Such a cluster reckons with more
-    machines than it has."""
+    """Maximum number of nodes with autoscaling; 0 means `nodes`. An autoscaling cluster is laid out
+    for more hosts than it has.
+    """
     share_resources: bool = False
     """Whether pods' requests are reserved in Ray. Clusters created before this field do not."""
     machine_grace_period_s: float = 600.0
-    """How long a machine may be away before others run what it had; 0: for ever."""
+    """How long a host may be unavailable before its components are moved; 0 means never."""
     each_machine: bool = False
-    """Whether each machine of the Ray cluster has a node, also one that joins later; `nodes` are
-    those that there were at first."""
+    """Whether each host of the Ray cluster has a node, including hosts that join later. `nodes` is
+    then the initial count.
+    """
     fleets: int = 0
-    """Actors that simulate nodes; the nodes themselves are made through the API."""
+    """Number of actors that simulate nodes. The nodes themselves are created through the API."""
     etcd: bool = False
-    """Whether members serve etcd's protocol too."""
+    """Whether store members also serve the etcd API."""
     scheduler_configuration: dict[str, Any] = field(default_factory=dict)
-    """A KubeSchedulerConfiguration; empty: the default one."""
+    """A KubeSchedulerConfiguration, or empty for the default."""
     audit_policy: str = ""
-    """The file of an audit policy; "" turns the audit log off."""
+    """Path of the audit policy file; "" disables the audit log."""
     metrics: bool = True
-    """Whether metrics.k8s.io is served, beside the first controller manager."""
+    """Whether the first controller manager's actor also serves metrics.k8s.io."""
     ingress: bool = True
     """Whether nodes serve Ingresses and Gateways."""
     runtime: str = "process"
-    """What runs the containers of nodes: see `kubelet.runtimes.choice`."""
+    """The container runtime of the nodes: see `kubelet.runtimes.choice`."""
     oci_runtime: str = "builtin"
     """The executor of the process runtime. Clusters created before this field keep `builtin`."""
     unsafe_sysctls: list[str] | None = None
     """The unsafe sysctls that pods may set. Clusters created before this field allow all."""
     pod_networks: bool = False
-    """Whether each pod has a network namespace (see `kubelet.network`); else all are on loopback
-    addresses of the machine."""
+    """Whether each pod has a network namespace (see `kubelet.network`). Otherwise pods use loopback
+    addresses of the host.
+    """
     proxy_mode: str = "userspace"
-    """See `cluster.proxy.modes`. Clusters from before there was a choice keep what they had."""
+    """See `cluster.proxy.modes`. The default is the mode of clusters that predate this field."""
     ipvs_scheduler: str = "rr"
     runtime_endpoint: str = ""
-    """Where it answers, on each machine with nodes; for container runtimes."""
+    """The container runtime's socket on each host that has nodes."""
     kubelet: dict[str, Any] = field(default_factory=dict)
-    """More settings for every kubelet: see `kubelet.configuration`."""
+    """Additional settings for every kubelet: see `kubelet.configuration`."""
     registries: dict[str, Any] = field(default_factory=dict)
     """How nodes reach registries: see `kubelet.images.settings`."""
     host_files: str = "always"
-    """When containers run on the machine's own files: see `kubelet.images.local`. Clusters from
-    before there was a choice do as they always did."""
+    """When containers use the host's file system instead of an image: see `kubelet.images.local`.
+    The default is the behaviour of clusters that predate this field.
+    """
     proxies: dict[str, str] = field(default_factory=dict)
-    """Between nodes and registries: see `kubelet.images.proxies`."""
+    """HTTP proxies for image pulls: see `kubelet.images.proxies`."""
     in_namespaces: bool = False
-    """Whether it is that of an ordinary user: see `cluster.cli.rootless`."""
+    """Whether this is a rootless cluster: see `cluster.cli.rootless`."""
     cloud_provider: str = "local"
     """See `cluster.cloud.providers`; "" for none."""
     cloud_config: dict[str, Any] = field(default_factory=dict)
-    """The provider's own settings."""
+    """Provider-specific settings."""
     load_balancer_pool: str = ""
-    """Addresses for Services of type LoadBalancer; "": a part of the Services' own range."""
+    """Addresses for Services of type LoadBalancer; "" uses a part of the Service CIDR."""
     cluster_cidr: str = ""
-    """The ranges of pods, one of each IP family; "": one of IPv4 that follows from `network`."""
+    """The pod CIDRs, one per IP family; "" uses an IPv4 range derived from `network`."""
     service_cluster_ip_range: str = ""
-    """The same of Services."""
+    """The Service CIDRs, in the same form as `cluster_cidr`."""
     backup_every_s: float = 0.0
     """The interval of scheduled backups; 0 turns them off."""
     backup_keep: int = 24
@@ -156,17 +163,17 @@ class ClusterSpec:
 
     @property
     def grows(self) -> bool:
-        """Whether it may get more machines than it has."""
+        """Whether hosts may be added to the cluster at runtime."""
         return self.each_machine or self.max_nodes > 0
 
     @property
     def groups(self) -> int:
-        """Of controller managers, with that of all controllers that no other group has."""
+        """The number of controller manager groups, including the default group."""
         return 1 + len(self.controller_groups)
 
     @property
     def ray_address(self) -> str:
-        """Of the private head. Its port is the cluster's own: Ray takes it on all interfaces."""
+        """The private Ray head's address. Its port is unique, since Ray binds all interfaces."""
         return ray_address(self.network)
 
     @property
@@ -174,18 +181,20 @@ class ClusterSpec:
         return 10 if self.pod_networks else 127
 
     def pod_range(self, node: int) -> str:
-        """Of the node with this index, one of each IP family. The first address of each is the
-        node's."""
+        """Return the pod CIDRs of the node with this index, one per IP family.
+
+        The first address of each CIDR belongs to the node.
+        """
         return ",".join(_of_node(each, node) for each in ip_families.each(self.pods_cidr))
 
     @property
     def range_without_pods(self) -> str:
-        """The first of the pods' ranges, which no node has."""
+        """The first subnet of the pod CIDR, which is not assigned to any node."""
         return ip_families.each(self.pod_range(-1))[0]
 
     @property
     def pods_cidr(self) -> str:
-        """The pods of all nodes."""
+        """The pod CIDRs of the whole cluster."""
         return self.cluster_cidr or f"{self._first}.{self.network}.0.0/16"
 
     @property
@@ -206,42 +215,43 @@ class ClusterSpec:
 
     @property
     def dns_addresses(self) -> list[str]:
-        """Where pods find cluster DNS: one of each IP family."""
+        """The cluster DNS addresses, one per IP family."""
         return [str(ip_network(each)[10]) for each in ip_families.each(self.service_cidr)]
 
     @property
     def has_external_cloud(self) -> bool:
-        """Whether a cloud has to tell nodes of their machines before pods come to them."""
+        """Whether a cloud provider must initialize nodes before pods are scheduled on them."""
         return self.cloud_provider not in ("", "local")
 
     @property
     def has_cloud_routes(self) -> bool:
-        """Whether the cloud's network leads to pods, so that nodes need no overlay."""
+        """Whether the cloud network routes pod traffic, so that nodes need no overlay."""
         return self.cloud_provider == "aws" and bool(self.cloud_config.get("routes"))
 
     @property
     def doorway(self) -> str:
-        """Where the machine reaches load balancers of a cluster in namespaces: the beginning of
-        their addresses there, which end as those inside."""
+        """The address prefix at which the host reaches a rootless cluster's load balancers.
+
+        The rest of each address is the same as inside the namespaces.
+        """
         return f"127.{self.network + 1}." if self.in_namespaces else ""
 
     @property
     def free_services(self) -> str:
-        """Addresses that no Service gets unless it asks for one, of each IP family. All machines
-        answer there."""
+        """The range, per IP family, that Services get only on request. All hosts respond on it."""
         ranges = map(ip_network, ip_families.each(self.service_cidr))
         return ",".join(f"{each[128]}/{each.max_prefixlen - 7}" for each in ranges)
 
     @property
     def inside(self) -> str:
-        """The ranges of all pods and Services."""
+        """The CIDRs that cover all pods and Services."""
         if self.cluster_cidr:
             return f"{self.pods_cidr},{self.service_cidr}"
         return f"{self._first}.{self.network}.0.0/15"
 
     def tables(self, node: int) -> dict[str, str]:
-        """Names of what the node with this index has in its kernel, by what it is for."""
-        from cluster.proxy import modes  # which most commands do not need
+        """Return the names of the kernel tables of the node with this index, by purpose."""
+        from cluster.proxy import modes  # Imported lazily: most commands do not need it.
 
         if not modes.in_kernel(self.proxy_mode):
             return {}
@@ -251,7 +261,7 @@ class ClusterSpec:
 
     @property
     def balancer_ranges(self) -> list[str]:
-        """Of the pool for load balancers, as far as the cluster has their IP families."""
+        """The ranges of the load balancer pool whose IP families the cluster has."""
         given = address_pools.networks(self.load_balancer_pool) if self.load_balancer_pool else []
         families = ip_families.of_list(self.service_cidr)
         return [str(each) for each in given if ip_families.of(str(each)) in families]
@@ -264,14 +274,18 @@ class ClusterSpec:
         is_first: bool = False,
         api_servers: str = "",
     ) -> dict[str, Any]:
-        """What kubelets are told of it. `overlay`: for nodes on several machines. `tables`: names
-        of what other parts of the node have in its kernel. `is_first`: on its machine.
-        `api_servers`: the range where pods reach them, if that is the node's to arrange."""
+        """Return the network section of a kubelet's config.
+
+        `overlay` is set if nodes span several hosts. `tables` names the kernel tables of the node's
+        other components. `is_first` is whether the node is the first on its host. `api_servers` is
+        the range at which pods reach the API servers, if the node has to set that up.
+        """
         if not self.pod_networks:
             return {}
-        from cluster.proxy import modes  # which most commands do not need
+        from cluster.proxy import modes  # Imported lazily: most commands do not need it.
 
-        kind = "own" if self.runtime == "process" else "cni"  # whose plugins then make them
+        # With a container runtime, CNI plugins create the pod networks.
+        kind = "own" if self.runtime == "process" else "cni"
         ranges = {"service_cidr": self.service_cidr, "cluster_cidr": self.inside}
         more: dict[str, Any] = {"overlay": overlay, "tables": list(tables)}
         more["cleanup"] = modes.cleanup(self.proxy_mode)
@@ -287,7 +301,7 @@ class ClusterSpec:
 
     @property
     def image_store(self) -> str:
-        """Of the nodes on one machine together."""
+        """The image store that all nodes on a host share."""
         return self.path("images")
 
     def node_folder(self, node: str) -> str:

@@ -1,4 +1,4 @@
-"""Controller managers (the first with the metrics server) and schedulers."""
+"""Actor specs of controller managers (the first includes the metrics server) and schedulers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.metrics.registration import HOST as METRICS_HOST
 
 INGRESS_CONTROLLERS = ("gateway", "ingress", "ingress-front")
 LOST_S = 5.0
-"""How long pods may outlast a node that was deleted because Ray has lost its machine for good."""
+"""How long pods may outlive a node that was deleted because Ray permanently lost its host."""
 METRICS_USER = "system:metrics-server"
 
 
@@ -49,7 +49,7 @@ def manager_actor(builder: ActorSpecBuilder, manager: Instance) -> ActorSpec:
 
 
 def _group(builder: ActorSpecBuilder, index: int) -> dict[str, Any]:
-    """Of a manager: what it runs, and with whom it shares a lease."""
+    """Return a manager's controllers and its leader election group."""
     listed = builder.cluster.controller_groups
     number = index // builder.cluster.controller_managers
     if number:
@@ -62,7 +62,10 @@ def _group(builder: ActorSpecBuilder, index: int) -> dict[str, Any]:
 
 
 def _metrics(builder: ActorSpecBuilder, manager: Instance) -> tuple[ComponentSpec, Files]:
-    """One certificate for both: clients know it by the Service's name, kubelets by its user."""
+    """Build the metrics server's spec and files.
+
+    One certificate serves both purposes: clients verify the Service name, and kubelets the user.
+    """
     pair = builder.authority.issue(METRICS_USER, names=[METRICS_HOST, manager.address])
     tls, files = builder.identity("metrics-server", pair)
     front, front_files = builder.front_proxy()

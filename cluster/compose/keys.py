@@ -1,4 +1,4 @@
-"""Keys that a cluster needs for its whole life: for certificates, tokens and Secrets."""
+"""Keys that stay the same for a cluster's lifetime: for certificates, tokens and Secrets."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from cluster.storage.encryption.config import document as encryption_document
 
 @dataclass(frozen=True)
 class Keys:
-    """Certificates are issued anew at each start; these are not."""
+    """A cluster's permanent keys. Certificates, in contrast, are reissued at each start."""
 
     authority: KeyPair
     accounts: bytes
-    """Signs the tokens of service accounts."""
+    """The key that signs service account tokens."""
     encryption: bytes
-    """The EncryptionConfiguration of the secrets in the store."""
+    """The EncryptionConfiguration for the Secrets in the store."""
     front_proxy: KeyPair
-    """The authority of front proxies, by which aggregated API servers trust each other."""
+    """The front proxy CA, through which aggregated API servers trust each other."""
 
 
 def new_keys(cluster: str, encryption: bytes = b"") -> Keys:
-    """`encryption`: that of a store that is restored."""
+    """Generate a new cluster's keys. Pass `encryption` to reuse that of a restored store."""
     authority = Authority.create(f"raykube-{cluster}-ca")
     return Keys(
         authority.pair,

@@ -1,4 +1,4 @@
-"""Which instances a cluster has, and at which addresses and ports."""
+"""The instances of a cluster, with their addresses and ports."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ CLIENT_PORT, PEER_PORT, API_PORT, KUBELET_PORT, DNS_PORT = 2379, 2380, 6443, 102
 METRICS_PORT = 4443
 ETCD_PORT, FLEET_PORT = 12379, 20250
 ENDPOINT_AT, API_SERVERS_AT = 29, 30
-"""The last parts of the control plane endpoint and of the first API server's address on one
-machine."""
+"""Last octets of the control plane endpoint and the first API server in a single-host cluster."""
 FLEETS_AT = 90
-"""The last part of the first fleet's address on one machine."""
+"""Last octet of the first fleet's address in a single-host cluster."""
 MANAGER_PORT, CLOUD_MANAGER_PORT, SCHEDULER_PORT = 10257, 10258, 10259
-"""Ports of their metrics, as upstream."""
+"""Metrics ports, the same as upstream."""
 RAY_WORKER_PORTS = range(10002, 20000)
-"""Where Ray's workers listen, unless `ray start` is told otherwise, at random."""
+"""The range from which Ray workers pick random ports, unless `ray start` sets another."""
 PAST_RAY = 11000
-"""Added to a port in that range on machines whose Ray others have started."""
+"""Offset added to a port in that range on the hosts of an external Ray cluster."""
 _PORTS = {
     "members": (CLIENT_PORT, PEER_PORT, ETCD_PORT),
     "api_servers": (),
@@ -33,23 +32,23 @@ _PORTS = {
     "nodes": (KUBELET_PORT,),
     "fleets": (FLEET_PORT,),
 }
-"""By the fields of `Layout`."""
+"""Keyed by the field names of `Layout`."""
 
 
 @dataclass(frozen=True)
 class Instance:
-    """One actor of a cluster: its name, the machine that it is pinned to, its address."""
+    """One actor of a cluster: its name, the host that it is pinned to, and its address."""
 
     name: str
     machine: Machine
     address: str
     ports: Mapping[str, int] = field(default_factory=dict)
-    """Where it listens, by the usual port."""
+    """The actual ports, keyed by default port."""
 
 
 @dataclass(frozen=True)
 class Layout:
-    """Every instance of a cluster, by kind. Addresses never change over restarts."""
+    """All instances of a cluster, by kind. Addresses are stable across restarts."""
 
     members: tuple[Instance, ...]
     api_servers: tuple[Instance, ...]
@@ -59,15 +58,15 @@ class Layout:
     fleets: tuple[Instance, ...]
     api_port: int = API_PORT
     api_range: str = ""
-    """Where pods reach the API servers, if these have loopback addresses."""
+    """The range at which pods reach API servers that have loopback addresses."""
     endpoint: str = ""
-    """`host:port` of the control plane, where several API servers of one machine listen, too."""
+    """The `host:port` that several API servers on one host share as the control plane endpoint."""
 
     def api_address(self, server: Instance) -> str:
         return f"{server.address}:{_port(self.api_servers, server, self.api_port)}"
 
     def api_address_for_pods(self, server: Instance) -> str:
-        """A host."""
+        """Return the IP address at which pods reach this API server."""
         if not self.api_range:
             return server.address
         return str(ip_network(self.api_range)[API_SERVERS_AT + self.api_servers.index(server)])
@@ -78,7 +77,7 @@ class Layout:
 
     @property
     def api_url(self) -> str:
-        """For clients that take one."""
+        """The URL for clients that accept only one address."""
         return f"https://{self.endpoint}" if self.endpoint else self.api_urls[0]
 
     @property
@@ -88,13 +87,13 @@ class Layout:
 
     @property
     def etcd_urls(self) -> list[str]:
-        """Where the members' gateways are, if they have any."""
+        """The URLs of the members' etcd gateways, if these are enabled."""
         members = self.members
         return [f"https://{store_address(members, one, ETCD_PORT)}" for one in members]
 
 
 def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
-    """On one machine every instance has an address of its own; on several, that of its machine."""
+    """Place the instances. On a single host each has its own address; otherwise its host's."""
     alone = len(machines) == 1 and not cluster.grows
 
     def place(kind: str, count: int, third: int, fourth: int) -> tuple[Instance, ...]:
@@ -137,7 +136,7 @@ def _endpoint(cluster: ClusterSpec) -> str:
 def _machines(
     cluster: ClusterSpec, kind: str, count: int, machines: Sequence[Machine]
 ) -> list[Machine]:
-    """One for each instance. What has no disk goes to another one while its own is away."""
+    """Return a host for each instance. Stateless instances move while their host is unavailable."""
     found = spread(count, machines)
     if kind == "store":
         pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
@@ -147,12 +146,12 @@ def _machines(
 
 
 def _moved(pin: str, machines: Sequence[Machine]) -> Machine:
-    """It may have come later than the machines of the cluster."""
+    """Return the host that a member was moved to, which may not be among the initial hosts."""
     return find(to := Machine.pinned(pin), machines) or to
 
 
 def _with_ports(placed: Layout, ports: Mapping[str, int]) -> Layout:
-    """`ports`: see `ClusterSpec.ports`."""
+    """Assign ports to all instances. For `ports`, see `ClusterSpec.ports`."""
     given: dict[str, Any] = {kind: with_ports(getattr(placed, kind), ports) for kind in _PORTS}
     return replace(placed, **given)
 
@@ -170,8 +169,10 @@ def _at(one: Instance) -> str:
 
 
 def usual_ports(placed: Layout) -> dict[str, dict[str, int]]:
-    """Of instances that have only the address of their machine: by that address, then by
-    `NAME@ADDRESS:PORT`, where each listens if nobody else does."""
+    """Return the default ports of the instances that use their host's address.
+
+    The result is keyed by that address and then by `NAME@ADDRESS:PORT`.
+    """
     found: dict[str, dict[str, int]] = {}
     for kind, ports in _PORTS.items():
         for one in (instances := getattr(placed, kind)):
@@ -182,7 +183,7 @@ def usual_ports(placed: Layout) -> dict[str, dict[str, int]]:
         if server.address == server.machine.address:
             port = _port(placed.api_servers, server, placed.api_port)
             found[server.address][f"{_at(server)}:{placed.api_port}"] = port
-            if not placed.fleets:  # one may come later
+            if not placed.fleets:  # A fleet may be added later.
                 found[server.address].setdefault(
                     f"fleet-0@{server.address}:{FLEET_PORT}", FLEET_PORT
                 )
@@ -190,33 +191,33 @@ def usual_ports(placed: Layout) -> dict[str, dict[str, int]]:
 
 
 def api_address(network: int) -> str:
-    """Of the first API server of a cluster on one machine."""
+    """Return the address of the first API server in a single-host cluster."""
     return f"127.{network}.0.{API_SERVERS_AT}"
 
 
 def fleet_address(cluster: ClusterSpec, index: int) -> str:
-    """Of a cluster on one machine."""
+    """Return the address of a fleet in a single-host cluster."""
     return f"127.{cluster.network}.0.{FLEETS_AT + index}"
 
 
 def own_port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Where one of ours listens on its machine."""
+    """Return the port of an instance, avoiding the ports of an external Ray's workers."""
     may_be_taken = port in RAY_WORKER_PORTS and not _is_own_ray(one.machine)
     return one.ports.get(str(port)) or _apart(placed, one, port + PAST_RAY * may_be_taken)
 
 
 def _port(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """One that a person may have chosen: Ray's workers are no reason for another."""
+    """Return a port that the user may have chosen, even if it is in Ray's worker range."""
     return one.ports.get(str(port)) or _apart(placed, one, port)
 
 
 def _is_own_ray(machine: Machine) -> bool:
-    """The head that a cluster starts has an address of its own, in 127.A; see `ray_address`."""
+    """Return whether the host is a private Ray head, which has an address in 127.A."""
     return machine.address.startswith("127.") and machine.address != "127.0.0.1"
 
 
 def _apart(placed: Sequence[Instance], one: Instance, port: int) -> int:
-    """Instances that share a machine's only address are told apart by port, ten apart."""
+    """Offset the port by ten for each earlier instance that shares the same address."""
     sharing = [other.name for other in placed if other.address == one.address]
     return port + 10 * sharing.index(one.name)
 

@@ -1,4 +1,4 @@
-"""Nodes, and fleets of simulated ones."""
+"""Actor specs of nodes and of fleets of simulated nodes."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from cluster.machinery import ip_families
 
 
 def _extended(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
-    """The first node on a machine has what Ray says the machine has, GPUs for instance."""
+    """Return the host's Ray resources, such as GPUs, for its first node. Other nodes get none."""
     first = _is_first(builder, node)
     return ray_resources.extended(node.machine.resources) if first else {}
 
 
 def _is_first(builder: ActorSpecBuilder, node: Instance) -> bool:
-    """On its machine."""
+    """Return whether this is the first node on its host."""
     return next(each for each in builder.layout.nodes if each.machine == node.machine) == node
 
 
 def _beside(builder: ActorSpecBuilder, node: Instance) -> dict[str, str]:
-    """The ranges of pods on its machine, by node."""
+    """Return the pod CIDRs of all nodes on the same host, by node name."""
     return {
         each.name: builder.cluster.pod_range(int(each.name.rpartition("-")[2]))
         for each in builder.layout.nodes
@@ -132,7 +132,9 @@ def _registries(cluster: ClusterSpec) -> dict[str, Any]:
 def _policies(
     builder: ActorSpecBuilder, node: Instance, table: str, client: dict[str, Any]
 ) -> list[ComponentSpec]:
-    """Where they are not enforced, one node says so."""
+    """Return the NetworkPolicy component. Without enforcement, only one node runs it, to report
+    that.
+    """
     if not table and node != builder.layout.nodes[0]:
         return []
     families = ip_families.of_list(builder.cluster.pods_cidr)
@@ -141,7 +143,7 @@ def _policies(
 
 
 def _has_own_address(builder: ActorSpecBuilder, node: Instance) -> bool:
-    """Or is the first of those that share one."""
+    """Return whether the node is the only or the first one with its address."""
     return next(each for each in builder.layout.nodes if each.address == node.address) == node
 
 
@@ -161,7 +163,7 @@ def _ingress(builder: ActorSpecBuilder, node: Instance, pods: str) -> tuple[Comp
 
 
 def _overlay_number(builder: ActorSpecBuilder) -> int:
-    """0 where all nodes are on one machine, or the cloud has routes to pods."""
+    """Return the overlay network's ID, or 0 on a single host or with cloud routes."""
     if builder.cluster.has_cloud_routes:
         return 0
     several = len({node.machine.node_id for node in builder.layout.nodes}) > 1
@@ -179,7 +181,7 @@ def _overlay(
 
 
 def fleet_actor(builder: ActorSpecBuilder, fleet: Instance) -> ActorSpec:
-    """Many simulated nodes in one process, at one address."""
+    """Build the spec of a fleet: many simulated nodes in one process, at one address."""
     client, files = builder.client(fleet.name, "system:simulated-nodes", ["system:nodes"])
     names = [fleet.address, fleet.name]
     tls, server_files = builder.identity(

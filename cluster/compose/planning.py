@@ -1,4 +1,4 @@
-"""From a cluster's specification and its machines to the actors to run."""
+"""Turns a cluster spec and a list of hosts into the actors to run."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PUBLISHED_PORTS, REGISTRY = "published-ports", "registry"
 
 @dataclass(frozen=True)
 class Plan:
-    """The actors to run, and what the person's kubeconfig needs."""
+    """The actors to run, and the data for the user's kubeconfig."""
 
     layout: Layout
     actors: tuple[ActorSpec, ...]
@@ -33,15 +33,18 @@ class Plan:
     keys: Keys
     admin: KeyPair
     store_client: KeyPair
-    """Of the user root, for clients of the members and of their gateways."""
+    """The certificate of the user root, for clients of store members and etcd gateways."""
 
     @property
     def authority(self) -> KeyPair:
         return self.keys.authority
 
     def url(self, cluster: ClusterSpec) -> str:
-        """For the kubeconfig, which takes one address. API servers on several machines share that
-        of the Service `kubernetes`: every machine with a node leads it to one that lives."""
+        """Return the single server URL for the kubeconfig.
+
+        API servers on several hosts share the address of the `kubernetes` Service, which every host
+        with a node routes to a live server.
+        """
         several = len({server.machine.pin for server in self.layout.api_servers}) > 1
         is_led = cluster.pod_networks and cluster.proxy_mode != "userspace"
         if several and is_led and any(n.machine.pin == cluster.home for n in self.layout.nodes):
@@ -50,9 +53,9 @@ class Plan:
 
 
 def plan(cluster: ClusterSpec, machines: Sequence[Machine], keys: Keys | None = None) -> Plan:
-    """Everything about this cluster on these machines, with fresh certificates.
+    """Plan the cluster on these hosts, with newly issued certificates.
 
-    `keys`: those that the cluster has already; without them it is a new one.
+    `keys` are the keys of an existing cluster. Without them, new keys are generated.
     """
     keys = keys or new_keys(cluster.name)
     placed = layout(cluster, machines)

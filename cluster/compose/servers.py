@@ -1,4 +1,4 @@
-"""API servers."""
+"""Actor specs of API servers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cluster.compose.cluster_spec import DOMAIN
 from cluster.compose.layout import Instance
 
 ISSUER = f"https://kubernetes.default.svc.{DOMAIN}"
-"""Of service accounts' tokens."""
+"""The issuer of service account tokens."""
 
 
 def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:

@@ -1,4 +1,4 @@
-"""The members of the store, and their gateways for etcd's protocol."""
+"""Actor specs of store members and their etcd gateways."""
 
 from __future__ import annotations
 

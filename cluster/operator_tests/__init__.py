@@ -1,6 +1,6 @@
-"""`raykube test operator`: an operator meets the states that its author did not think of.
+"""`raykube test operator`: exposes an operator to states that its author did not anticipate.
 
-`written` reads the file, `record` what was done in a run, `plans` where a disturbance could hurt,
-`comparison` and `verdict` what differs afterwards: all pure. `trial` is one run on a cluster of its
-own, `search` all of them. Faults of the API are in `cluster.apiserver.injection`.
+The pure modules are `written` (reads the test file), `record` (records a run), `plans` (chooses
+disturbances), and `comparison` and `verdict` (compare final states). `trial` is one run on its own
+cluster, and `search` drives all runs. API faults are in `cluster.apiserver.injection`.
 """

@@ -1,4 +1,4 @@
-"""Follows the file that an API server notes its requests in."""
+"""Reads an API server's audit log incrementally."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class AuditLog:
         self._path, self._position, self._begun = path, 0, b""
 
     def read(self) -> Sequence[dict[str, Any]]:
-        """The events that have come since the last call."""
+        """Return the events that were appended since the last call."""
         if not self._path.exists():
             return ()
         with self._path.open("rb") as file:

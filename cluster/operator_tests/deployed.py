@@ -1,4 +1,4 @@
-"""An operator that runs in the cluster, as a Deployment that is among the manifests."""
+"""An operator that runs in the cluster, as a Deployment from the test's manifests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ GRACE_S = 1
 
 
 class DeployedOperator:
-    """Killed by taking its pods away; a kubelet starts its containers again when they end."""
+    """An operator that is killed by removing its pods. The kubelet restarts exited containers."""
 
     ended: Sequence[int] = ()
 
@@ -47,11 +47,11 @@ class DeployedOperator:
         self._kube.patch(KIND, self._name, {"spec": {"replicas": replicas}}, self._namespace)
 
     def tend(self) -> None:
-        """Its kubelet does that."""
+        """Do nothing: the kubelet restarts the operator."""
 
     @property
     def last_output(self) -> str:
-        """Of the container before, if this one has said nothing yet."""
+        """Return the container's log, or that of the previous container if it is still empty."""
         return self._said() or self._said("--previous")
 
     def _said(self, *more: str) -> str:

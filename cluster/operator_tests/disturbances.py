@@ -1,4 +1,4 @@
-"""Carries out a plan while the scenario runs."""
+"""Executes a plan while the scenario runs."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from cluster.operator_tests.record import Record
 
 
 class Run(Protocol):
-    """What a disturbance needs of the run that it disturbs."""
+    """The operations that a disturbance needs from its run."""
 
     record: Record
 
     def begin_fault(self, settings: Mapping[str, Any]) -> None:
-        """Of the API, for the operator only."""
+        """Start an API fault that affects only the operator."""
         ...
 
     def end_fault(self) -> Evidence:
@@ -25,17 +25,17 @@ class Run(Protocol):
         ...
 
     def kill(self) -> None:
-        """The operator, which has no time to do anything about it."""
+        """Kill the operator without giving it time to clean up."""
         ...
 
     def start(self) -> None: ...
 
     def rest(self) -> None:
-        """Wait until the operator has done what it had to."""
+        """Wait until the operator is idle."""
         ...
 
     def until(self, holds: Callable[[], bool]) -> bool:
-        """Whether it came true while somebody had patience."""
+        """Wait for a condition and return whether it held before the timeout."""
         ...
 
     def revision(self) -> int: ...
@@ -57,10 +57,10 @@ class Disturbance:
     def after(self, step: int) -> None: ...
 
     def tick(self) -> None:
-        """Called again and again while the run waits."""
+        """Advance the disturbance. Called repeatedly while the run waits."""
 
     def leaves_out(self, step: int) -> bool:
-        """Whether nobody waits for this step, which is one that waits."""
+        """Return whether to skip this wait step."""
         return False
 
 

@@ -1,4 +1,4 @@
-"""What runs without a disturbance have in common, by which all others are judged. Pure."""
+"""The baseline for judging disturbed runs: what the undisturbed runs have in common. Pure."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class GoodRuns:
 
     @property
     def unsteady(self) -> list[str]:
-        """What differed between them, and is not compared."""
+        """The fields that differed between undisturbed runs and are therefore not compared."""
         return sorted(f"{place} {path}".rstrip() for place, path in self._expected.unsteady)
 
     def ended_as(self, state: State) -> bool:
@@ -50,14 +50,14 @@ class GoodRuns:
         return [*told, *self._created_again(run)]
 
     def _created_again(self, run: Outcome) -> Iterator[str]:
-        """Something was lost in between, although it is there at the end."""
+        """Report objects that exist at the end but were lost and recreated along the way."""
         for place, times in run.record.created.items():
             usual = max(good.record.created[place] for good in self._runs)
             if place in run.state and times > usual > 0:
                 yield f"{place} was created {times} times, not {usual}"
 
     def never_created(self, run: Outcome) -> list[str]:
-        """It would be missing, had it not been deleted in the end."""
+        """Report objects that the baseline creates and deletes, but that this run never created."""
         return [
             f"{place} was never created"
             for place in self.record.created

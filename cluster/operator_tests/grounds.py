@@ -1,4 +1,4 @@
-"""Where a run takes place: a cluster of its own, and the operator beside it or in it."""
+"""The environment of a run: its own cluster, with the operator running outside or inside it."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from cluster.testing.full import NAME, full_cluster
 class Operator(Protocol):
     @property
     def ended(self) -> Sequence[int]:
-        """Exit codes of when it ended by itself."""
+        """The exit codes from each time that the operator exited by itself."""
         ...
 
     @property
     def user(self) -> str:
-        """As whom it asks the API server."""
+        """The user that the operator authenticates as."""
         ...
 
     def start(self) -> None:
-        """Raises OSError if that is not possible."""
+        """Start the operator. Raises OSError on failure."""
         ...
 
     def kill(self) -> None: ...
 
     def tend(self) -> None:
-        """Start it again if it has ended."""
+        """Restart the operator if it has exited."""
         ...
 
     @property
@@ -52,7 +52,7 @@ class Ground:
 
 @contextlib.contextmanager
 def ground(test: OperatorTest, folder: str) -> Iterator[Ground]:
-    """Nothing of it is left when the block ends."""
+    """Set up the cluster and the operator, and remove both when the block exits."""
     made = _beside(test, folder) if test.command else _inside(test)
     with made as found:
         try:
@@ -66,7 +66,7 @@ def ground(test: OperatorTest, folder: str) -> Iterator[Ground]:
 def _beside(test: OperatorTest, folder: str) -> Iterator[Ground]:
     with dev_cluster(audit_policy=POLICY) as kube:
         home = Path(kube.kubeconfig).parent
-        (temporary := home / "operator-tmp").mkdir()  # killed operators leave their files there
+        (temporary := home / "operator-tmp").mkdir()  # Killed operators leave files there.
         environment = {
             **test.environment,
             "KUBECONFIG": str(home / "operator.kubeconfig"),

@@ -1,7 +1,7 @@
-"""Where a disturbance could hurt an operator, worked out from a good run. Pure.
+"""Derives from an undisturbed run the disturbances that could break an operator. Pure.
 
-The patterns are those of Sieve (Sun et al., OSDI 2022): an operator that ends between two of its
-writes, that sees a state of the past after a restart, and that misses what happened in between.
+The patterns are those of Sieve (Sun et al., OSDI 2022): the operator crashes between two writes,
+sees stale state after a restart, or misses intermediate states.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from cluster.operator_tests.record import Record, Write
 from cluster.operator_tests.written import WAIT, Step
 
 TOGETHER_S = 1.0
-"""Writes that follow one another within it are taken to be of one round of work."""
+"""Consecutive writes within this interval are assumed to belong to one reconciliation."""
 
 
 @dataclass(frozen=True)
 class Stop:
-    """The operator is killed right after a write, and started again."""
+    """The operator is killed right after a write, and restarted."""
 
     verb: str
     resource: str
@@ -37,7 +37,7 @@ class Stop:
 
 @dataclass(frozen=True)
 class Old:
-    """Restarted once `after` is done, it sees the state that was there before or after `view`."""
+    """The operator restarts after step `after` and sees the state before or after step `view`."""
 
     moment: str
     view: int
@@ -57,7 +57,7 @@ class Old:
 
 @dataclass(frozen=True)
 class Miss:
-    """It is told nothing of the steps from `first` to `last`, and then lists what there is."""
+    """The operator misses the events of steps `first` to `last`, and then relists."""
 
     first: int
     last: int
@@ -85,7 +85,7 @@ _FORMS = (
 
 
 def parse(text: str, steps: Sequence[Step]) -> Plan:
-    """The opposite of `str`. Raises ValueError."""
+    """Parse a plan from the form that `str` gives. Raises ValueError."""
     stop, old, miss = (form.fullmatch(text) for form in _FORMS)
     if stop:
         return Stop(stop[1], stop[2], int(stop[3]))
@@ -97,14 +97,14 @@ def parse(text: str, steps: Sequence[Step]) -> Plan:
 
 
 def plans(record: Record, steps: Sequence[Step]) -> list[Plan]:
-    """All of them, the most promising of each pattern first."""
+    """Return all plans, with the most promising of each pattern first."""
     ranked = (_stops(record.writes), _old(record, steps), _missed(steps))
     mixed = chain.from_iterable(zip_longest(*ranked))
     return [plan for plan in mixed if plan is not None]
 
 
 def _stops(writes: Sequence[Write]) -> list[Plan]:
-    """After each write that another one follows; kinds of writes that come first go first."""
+    """Plan a crash after each write but the last. The first writes of each kind rank highest."""
     changing = [write for write in writes if write.changes]
     found = []
     for write, following in pairwise(changing):
@@ -119,7 +119,7 @@ def _changes(steps: Sequence[Step]) -> list[tuple[int, Step]]:
 
 
 def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
-    """None for an operator whose lists are always of the present."""
+    """Plan stale views, unless the operator only makes consistent list requests."""
     if not record.old_lists:
         return []
     changes = [number for number, _ in _changes(steps)]
@@ -133,7 +133,7 @@ def _old(record: Record, steps: Sequence[Step]) -> list[Plan]:
 
 
 def _missed(steps: Sequence[Step]) -> list[Plan]:
-    """Deletions first, then changes that are undone or changed again, then all others."""
+    """Plan missed events: deletions first, then reverted or repeated changes, then the rest."""
     changes = _changes(steps)
     single = [(step.verb != "delete", Miss(number, number)) for number, step in changes]
     pairs = [

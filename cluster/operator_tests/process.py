@@ -1,4 +1,4 @@
-"""The operator's process: started with KUBECONFIG, killed, and started again when it ends."""
+"""The operator's process: started with KUBECONFIG, killed, and restarted when it exits."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def _end_with_parent() -> None:
 
 
 class OperatorProcess:
-    """In a session of its own, so that nothing it has started is left."""
+    """An operator process in its own session, so that its children are killed with it."""
 
     user = "operator"
 
@@ -30,10 +30,10 @@ class OperatorProcess:
         self._environment = {**os.environ, **environment}
         self._process: subprocess.Popen[bytes] | None = None
         self.ended: list[int] = []
-        """Exit codes of when it ended by itself."""
+        """The exit codes from each time that the operator exited by itself."""
 
     def start(self) -> None:
-        """Raises OSError if there is no such program."""
+        """Start the operator. Raises OSError if the program does not exist."""
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 self._command, env=self._environment, cwd=self._folder, start_new_session=True,
@@ -48,7 +48,7 @@ class OperatorProcess:
             self._process = None
 
     def tend(self) -> None:
-        """Start it again if it has ended, as a kubelet would."""
+        """Restart the operator if it has exited, as a kubelet would."""
         if self._process is not None and self._process.poll() is not None:
             self.ended.append(self._process.returncode)
             self.kill()

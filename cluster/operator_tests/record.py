@@ -1,4 +1,4 @@
-"""What was written while a scenario ran, and by whom: read from the audit log. Pure."""
+"""The writes made during a scenario, and their authors, read from the audit log. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery import meta
 
 Object = Mapping[str, Any]
 RANDOM = re.compile(r"(?<![0-9a-zA-Z])(?=[a-f]*[0-9])[0-9a-f]{8,40}(?![0-9a-zA-Z])")
-"""What programs make names unique with: a part of a UUID."""
+"""Matches the UUID fragments that programs use to make names unique."""
 POLICY = """
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -30,14 +30,14 @@ rules:
 - {level: Metadata, users: [operator]}
 - {level: Metadata, userGroups: ["system:serviceaccounts:NAMESPACE"]}
 """
-"""For an operator that is the user `operator`, or an account of a namespace."""
+"""The audit policy for an operator that is the user `operator` or a service account."""
 
 
 @dataclass(frozen=True)
 class Write:
-    """The operator's `number`-th successful one of its verb and resource.
+    """The operator's `number`-th successful write with this verb and resource.
 
-    `resource` is named as in rules for API faults. `changes`: whether an object is another now.
+    `resource` is named as in API fault rules. `changes` is whether the write modified an object.
     """
 
     verb: str
@@ -49,16 +49,18 @@ class Write:
 
 
 class Record:
-    """Of one run. `requests`: how many the operator has made; `old_lists`: those of them that take
-    what a cache has; `watches`: starts and ends of its watches; `changes`: of objects, by
-    anyone."""
+    """The record of one run.
+
+    `requests` counts the operator's requests, `old_lists` its lists that accept cached data, and
+    `watches` the starts and ends of its watches. `changes` counts object changes by any user.
+    """
 
     def __init__(self, operator: str) -> None:
-        """`operator`: the user that it is."""
+        """`operator` is the operator's user name."""
         self._operator = operator
         self.writes: list[Write] = []
         self.created: Counter[str] = Counter()
-        """How often each object came to be, named as in `comparison.State`."""
+        """How often each object was created, keyed as in `comparison.State`."""
         self.requests = self.changes = self.old_lists = self.watches = 0
         self._numbers: Counter[tuple[str, str]] = Counter()
         self._versions: dict[tuple[str, str, str], str] = {}
@@ -97,12 +99,12 @@ class Record:
         return not version or version != before
 
     def count(self, verb: str, resource: str) -> int:
-        """Of the operator's successful writes of this kind."""
+        """Return the number of the operator's successful writes with this verb and resource."""
         return self._numbers[verb, resource]
 
 
 def is_of_cluster(kind: str, namespace: str, name: str) -> bool:
-    """What is there before any program is, and measurements."""
+    """Return whether the object is built into the cluster or is a metrics object."""
     if kind in ("PodMetrics", "NodeMetrics"):
         return True
     in_its_own = namespace.startswith("kube-") or name == "kube-root-ca.crt"
@@ -110,7 +112,7 @@ def is_of_cluster(kind: str, namespace: str, name: str) -> bool:
 
 
 def _is_made_up(name: str, asked: Object) -> bool:
-    """Whether the object has another name in each run."""
+    """Return whether the object has a different name in each run."""
     metadata = asked.get("metadata") or {}
     is_of_template = "pod-template-hash" in (metadata.get("labels") or {})
     return bool(metadata.get("generateName") or is_of_template or RANDOM.search(name))

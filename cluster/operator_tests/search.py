@@ -1,4 +1,4 @@
-"""All runs of a test: good ones first, then some for each plan."""
+"""Drives all runs of a test: undisturbed runs first, then one or more for each plan."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ FAILS_TOO = "the scenario fails now and then without any disturbance, too"
 
 
 class Search:
-    """`tell` gets a line for each plan."""
+    """Runs the plans of a test and calls `tell` with a progress line for each."""
 
     def __init__(self, test: OperatorTest, trial: Trial, tell: Tell) -> None:
         self._test, self._trial, self._tell = test, trial, tell
 
     def run(self, limit: int, only: Sequence[Plan] = ()) -> Report:
-        """At most `limit` plans, or those that are given. Raises Impossible."""
+        """Run the plans in `only`, or else at most `limit` plans. Raises Impossible."""
         runs = [self._good("the good run"), self._good("the good run again")]
         self._runs = GoodRuns(runs, self._test.ignore)
         possible = plans.plans(self._runs.record, self._test.steps)
@@ -53,7 +53,7 @@ class Search:
         return outcome
 
     def _try(self, plan: Plan) -> Result:
-        """Before anything is found, there are more good runs: it may be that they differ, too."""
+        """Run a plan. Before reporting a difference, repeat the baseline, which may also vary."""
         outcomes: list[Outcome] = []
         while True:
             result = verdict.agreed([verdict.judge(plan, self._runs, each) for each in outcomes])

@@ -1,4 +1,4 @@
-"""One run of a scenario with its operator, on a cluster of its own, disturbed by a plan or not."""
+"""One run of a scenario and its operator on a dedicated cluster, with or without a plan."""
 
 from __future__ import annotations
 
@@ -24,36 +24,39 @@ from cluster.operator_tests.written import WAIT, OperatorTest, Step
 LOOK_S = 0.05
 START_S = 60.0
 ENDS = 5
-"""How often an operator may end by itself before nobody waits for it."""
+"""How often an operator may exit by itself before the run stops waiting for it."""
 OTHERS = frozenset({
     "events", "leases", "nodes", "componentstatuses", "endpoints", "endpointslices", "apiservices",
     "ipaddresses", "flowschemas", "prioritylevelconfigurations",
 })  # fmt: skip
-"""What is not compared: it changes all the time, or is the cluster's own."""
+"""Resources that are not compared, because they change constantly or belong to the cluster."""
 AsExpected = Callable[[State], bool]
 
 
 class Impossible(Exception):
-    """The run could not be made: the text says why, and what to do."""
+    """The run could not be performed. The message gives the cause and the next step."""
 
 
 class Trial:
-    """`quiet_s`: how long nothing may change before the operator is taken to have finished.
-    `patience_s`: how long it may take to come to where it should be."""
+    """Performs single runs of a test.
+
+    The operator counts as finished after `quiet_s` without changes, and may take `patience_s` to
+    reach the expected state.
+    """
 
     def __init__(self, test: OperatorTest, folder: str, quiet_s: float, patience_s: float) -> None:
         self._test, self._folder = test, folder
         self._quiet_s, self._patience_s = quiet_s, patience_s
 
     def run(self, plan: Plan | None = None, is_as_expected: AsExpected = lambda _: True) -> Outcome:
-        """Raises Impossible."""
+        """Perform one run. Raises Impossible."""
         with ground(self._test, self._folder) as found:
             run = _Run(self._test, self._folder, found, self._quiet_s, self._patience_s)
             return run.play(plan, is_as_expected)
 
 
 class _Run:
-    """See `disturbances.Run`."""
+    """One run in progress. Implements `disturbances.Run`."""
 
     def __init__(
         self, test: OperatorTest, folder: str, on: Ground, quiet_s: float, patience_s: float
@@ -79,7 +82,7 @@ class _Run:
         return Outcome(self.record, state, self._problems, disturbance.doubt, said)
 
     def _install(self) -> None:
-        """A Deployment has started by itself: what it has done until now does not count."""
+        """Install the manifests. Anything that a deployed operator did until now is not counted."""
         for file in self._test.install:
             try:
                 self._apply(file)
@@ -103,7 +106,7 @@ class _Run:
     # ---- steps
 
     def _do(self, number: int, step: Step) -> bool:
-        """Whether the scenario can go on."""
+        """Perform a step and return whether the scenario can continue."""
         if step.verb == WAIT:
             if self._disturbance.leaves_out(number):
                 return True
@@ -137,20 +140,21 @@ class _Run:
             found = self._kube.get(step.kind, step.name, step.namespace)
         except ApiError as error:
             return step.gone and error.code == 404
-        except LookupError:  # its kind is not served yet
+        except LookupError:  # The kind is not served yet.
             return False
         assert step.until is not None
         try:
             return not step.gone and step.until.evaluate({"object": found}) is True
-        except CelError:  # a field that is not there yet
+        except CelError:  # A field does not exist yet.
             return False
 
     # ---- waiting
 
     def until(self, holds: Callable[[], bool], limit_s: float = 0.0) -> bool:
-        """Whether it came true in time. The log is read and the operator tended meanwhile.
+        """Wait for a condition and return whether it held before the timeout.
 
-        The time that it takes to start again does not count against it.
+        Meanwhile, read the audit log and restart the operator if it exits. Its startup time does
+        not count towards the timeout.
         """
         end_s = time.monotonic() + (limit_s or self._patience_s)
         while True:
@@ -177,7 +181,7 @@ class _Run:
             self.record.add(event)
 
     def rest(self) -> None:
-        """Until the operator has asked something since its start, and nothing more happens."""
+        """Wait until the operator has made a request since it started, and is idle again."""
         seen, since_s = (-1, -1), time.monotonic()
 
         def is_quiet() -> bool:

@@ -1,4 +1,4 @@
-"""What a run with a disturbance shows, compared with the good run. Pure."""
+"""Judges a disturbed run by comparing it with the baseline. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RUNS = 3
 
 @dataclass(frozen=True)
 class Result:
-    """Of one plan. `told`: what was other than in the good run."""
+    """The result of one plan. `told` lists the differences from the baseline."""
 
     plan: Plan
     verdict: str
@@ -31,8 +31,11 @@ class Result:
 
 @dataclass(frozen=True)
 class Report:
-    """`possible`: how many plans there were to choose from. `unsteady`: what differed between two
-    good runs, and was not compared. `problem`: why the scenario could not run."""
+    """The results of a test.
+
+    `possible` is the number of plans to choose from. `unsteady` lists the fields that differed
+    between undisturbed runs and were not compared. `problem` says why the scenario could not run.
+    """
 
     results: Sequence[Result]
     possible: int
@@ -57,7 +60,7 @@ class Report:
 
 
 def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
-    """Of one run."""
+    """Return the result of a single run."""
     if outcome.doubt:
         reason = f"the disturbance had no observed effect: {outcome.doubt}"
         return Result(plan, UNDECIDED, [reason, *outcome.problems])
@@ -68,7 +71,10 @@ def judge(plan: Plan, good: GoodRuns, outcome: Outcome) -> Result:
 
 
 def agreed(runs: Sequence[Result]) -> Result | None:
-    """One run that passes is enough; anything else has to show twice. None: run it once more."""
+    """Combine repeated runs of a plan, or return None if another run is needed.
+
+    Passing on the first run is enough. Any other verdict must occur twice.
+    """
     verdicts = [run.verdict for run in runs]
     if verdicts[:1] == [PASSED]:
         return runs[0]

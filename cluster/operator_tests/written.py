@@ -1,4 +1,4 @@
-"""An OperatorTest as it is written, checked by its definition; and what it says, typed. Pure."""
+"""Validates an OperatorTest document against its definition and parses it. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ WAIT = "wait"
 
 @dataclass(frozen=True)
 class Step:
-    """`verb`: apply, patch, scale, delete or wait; `source` is what to apply, or its file."""
+    """A scenario step. `verb` is apply, patch, scale, delete or wait; `source` is a manifest or
+    file.
+    """
 
     verb: str
     kind: str = ""
@@ -65,7 +67,7 @@ class Deployment:
 
 @dataclass(frozen=True)
 class OperatorTest:
-    """The operator is a `command` or, where that is empty, a `deployment`."""
+    """A parsed test. The operator is a `command` or, if that is empty, a `deployment`."""
 
     name: str
     command: Sequence[str]
@@ -78,7 +80,7 @@ class OperatorTest:
 
 
 def read(given: Object) -> OperatorTest:
-    """Raises ValueError with everything that is wrong."""
+    """Parse a test document. Raises ValueError listing all problems."""
     found = _documents().read(given)
     spec, operator = found["spec"], found["spec"]["operator"]
     return OperatorTest(
@@ -94,7 +96,9 @@ def read(given: Object) -> OperatorTest:
 
 
 def _own(deployment: Object | None) -> list[Ignored]:
-    """An operator that is killed and started again is not as it was itself."""
+    """Ignore the operator's own Deployment, ReplicaSets and Pods, which change when it is
+    killed.
+    """
     if deployment is None:
         return []
     name = deployment["name"]

@@ -1,5 +1,6 @@
-"""Whole control planes in virtual time: real controllers, scheduler and API servers, one seed.
+"""Deterministic simulation of real controllers, schedulers and API servers in virtual time.
 
-Belongs here: the world that a seed makes (machines, store, kubelets, users, faults) and what must
-hold at every revision of it (`checks`). Does not belong here: anything that a real cluster runs.
+This package holds the world that a seed generates (hosts, store, kubelets, users, faults) and the
+invariants that must hold at every revision (`checks`). Code that a real cluster runs belongs
+elsewhere.
 """

@@ -26,11 +26,11 @@ from cluster.simulation.shrinking import smallest
 from cluster.simulation.whole_cluster import WholeCluster
 from cluster.simulation.world import World
 
-SEEDS = click.option("--seeds", default="1..20", show_default=True, help="A..B, or one")
+SEEDS = click.option("--seeds", default="1..20", show_default=True, help="A..B, or one seed")
 FAULTS = click.option("--faults", default="", metavar="N,N", help="only these of a seed's faults")
-SHRINK = click.option("--shrink", is_flag=True, help="find the few faults that are needed to fail")
+SHRINK = click.option("--shrink", is_flag=True, help="find a minimal set of faults that fails")
 BARE = click.argument("bare", default="", metavar="")
-"""The seeds without `--seeds`, as these commands took them at first."""
+"""The seeds as a positional argument, which earlier releases accepted instead of `--seeds`."""
 
 
 @click.group()
@@ -42,24 +42,24 @@ def main() -> None:
 @SEEDS
 @BARE
 @click.option("--workers", default=1, show_default=True)
-@click.option("--verbose", is_flag=True, help="tell faults and what users did, too")
+@click.option("--verbose", is_flag=True, help="also print faults and user actions")
 @click.option("--bug", default="", help="plant this bug")
 @FAULTS
 @SHRINK
 def controllers(seeds: str, bare: str, **options: Any) -> None:
-    """Run seeds of control planes; one JSON line for each, status 1 if a promise was broken."""
+    """Simulate control planes. Prints one JSON line per seed and exits with 1 on a violation."""
     _run(World, bare or seeds, **options)
 
 
 @main.command()
 @SEEDS
 @click.option("--workers", default=1, show_default=True)
-@click.option("--verbose", is_flag=True, help="tell faults and what users did, too")
+@click.option("--verbose", is_flag=True, help="also print faults and user actions")
 @click.option("--bug", default="", help="plant this bug")
 @FAULTS
 @SHRINK
 def cluster(seeds: str, **options: Any) -> None:
-    """As `controllers`, on a store of three real members, which fail as well."""
+    """Like `controllers`, but on a store of three real members that also get faults."""
     _run(WholeCluster, seeds, **options)
 
 
@@ -67,9 +67,9 @@ def cluster(seeds: str, **options: Any) -> None:
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @SEEDS
 @click.option("--workers", default=1, show_default=True)
-@click.option("--verbose", is_flag=True, help="tell faults and what users did, too")
+@click.option("--verbose", is_flag=True, help="also print faults and user actions")
 def experiment(file: Path, seeds: str, workers: int, verbose: bool) -> None:
-    """Run an experiment of `raykube chaos` as `cluster`, with its faults."""
+    """Like `cluster`, but with the faults of a `raykube chaos` experiment."""
     try:
         found = config_files.read(file.read_bytes(), str(file), read)
     except ValueError as error:
@@ -114,7 +114,7 @@ def _end(
 
 
 def _shrunk(report: Report, kind: type[World], bug: str) -> Report:
-    """The same seed with as few faults as it needs to fail."""
+    """Rerun a failed seed with a minimal set of faults that still fails."""
 
     def run(numbers: Sequence[int]) -> Report:
         return run_with(bug, report.seed, kind, AtRandom(numbers))
@@ -127,7 +127,9 @@ def _shrunk(report: Report, kind: type[World], bug: str) -> Report:
 @BARE
 @click.option("--workers", default=1, show_default=True)
 def scheduler(seeds: str, bare: str, workers: int) -> None:
-    """Run seeds of schedulers that compete; one JSON line for each, status 1 for a violation."""
+    """Simulate competing schedulers. Prints one JSON line per seed and exits with 1 on a
+    violation.
+    """
     numbers = _numbers(bare or seeds)
     failed = bindings = 0
     with ProcessPoolExecutor(workers) as pool:
@@ -142,11 +144,11 @@ def scheduler(seeds: str, bare: str, workers: int) -> None:
 
 
 @main.command("controllers-planted")
-@click.option("--seeds", default=60, show_default=True, help="how many to try for each bug")
-@click.option("--only", default="", help="a part of the names of the bugs to plant")
+@click.option("--seeds", default=60, show_default=True, help="number of seeds to try per bug")
+@click.option("--only", default="", help="plant only bugs whose name contains this")
 @click.option("--workers", default=1, show_default=True)
 def controllers_planted(seeds: int, only: str, workers: int) -> None:
-    """Plant bugs, one at a time; one JSON line for each, status 1 if one is not found."""
+    """Plant bugs one at a time. Prints one JSON line per bug and exits with 1 if one is missed."""
     names = [name for name in PLANTED if only in name]
     with ProcessPoolExecutor(workers) as pool:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds), names)))
@@ -162,7 +164,7 @@ def run_with(
 
 
 def find(seeds: int, bug: str) -> Report | None:
-    """The first seed that shows a planted bug."""
+    """Return the report of the first seed that detects a planted bug."""
     reports = (run_with(bug, seed) for seed in range(1, seeds + 1))
     return next((report for report in reports if report.violations), None)
 

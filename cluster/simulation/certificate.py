@@ -1,4 +1,4 @@
-"""A certificate that has the same bytes in every process: servers tell it, and traces hold that."""
+"""A certificate that is identical in every process, since servers publish it and traces hold it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ END = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
 
 
 def always_the_same(name: str) -> tuple[bytes, bytes]:
-    """(certificate, key), PEM, signed by itself. Ed25519 signs without randomness; no secret."""
+    """Return a self-signed PEM certificate and its non-secret key. Ed25519 signs
+    deterministically.
+    """
     key = Ed25519PrivateKey.from_private_bytes(name.encode().ljust(32, b"."))
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     basic = x509.BasicConstraints(ca=True, path_length=None)

@@ -28,11 +28,11 @@ KINDS = {
     "api": ("api-server", ""), "scheduler": ("scheduler", "kube-scheduler"), "node": ("node", ""),
     "manager": ("controller-manager", "kube-controller-manager"),
 }  # fmt: skip
-"""By machines' names: the kind of component, and the Lease by which it leads."""
+"""The component kind and its leader election Lease, by simulated host name."""
 CONTROLLERS = "system:serviceaccount:kube-system:"
-"""Users that are one in simulations: there, controllers have no accounts of their own."""
+"""Prefix of users that a simulation treats as one: its controllers have no service accounts."""
 DISK = {"full": "disk_full", "torn": "torn_power", "flipped_bits": "bit_flip"}
-"""Faults of disks, and what they are in simulations of the store."""
+"""Maps disk faults to their names in store simulations."""
 RESTART_S = 0.5
 SAMPLES = 4
 ACTIONS = (
@@ -99,8 +99,10 @@ class OfExperiment:
 
 
 class SimulatedComponents:
-    """See `cluster.chaos.components.Components`. They have the names that `raykube status` gives.
-    `begin` runs what lasts, and waits for it."""
+    """Simulated `cluster.chaos.components.Components`, named as in `raykube status`.
+
+    `begin` runs a fault that has a duration, and waits for it.
+    """
 
     def __init__(
         self, world: WholeCluster, nemesis: Nemesis, history: History,

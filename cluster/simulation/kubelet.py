@@ -1,8 +1,8 @@
-"""A kubelet without containers: pods start, become ready, fail, finish and end after some time.
+"""A kubelet without containers: pods start, become ready, fail, finish and stop after delays.
 
-What runs on a machine outlives the kubelet's process, not the machine. A pod's annotations say how
-it behaves: `sim/run-s` (it ends after that time, with `sim/exit`: a code or "flaky"), `sim/ready`
-("never").
+Containers survive a restart of the kubelet's process, but not of the host. Annotations control a
+pod's behaviour: `sim/run-s` (it exits after that time), `sim/exit` (an exit code or "flaky") and
+`sim/ready` ("never").
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ LEASES = "leases.coordination.k8s.io"
 
 @dataclass
 class Container:
-    """What runs for one pod on one machine."""
+    """The simulated container of one pod on one host."""
 
     uid: str
     namespace: str
@@ -46,11 +46,11 @@ class Container:
 
 Containers = dict[str, Container]
 Started = Callable[[str, Container], None]
-"""Called with the machine's name when a container begins to run."""
+"""Called with the host name when a container starts running."""
 
 
 class Kubelet:
-    """`pace`: all that pods take, as a share of what is usual."""
+    """A simulated kubelet. `pace` scales all pod delays."""
 
     def __init__(
         self, node: str, containers: Containers, started: Started, pace: float = 1.0
@@ -71,7 +71,7 @@ class Kubelet:
         self._tasks.run("kubelet", self._run(), self._node)
 
     async def stop(self) -> None:
-        """As if the machine lost its power: nothing is told to anybody."""
+        """Stop as on a power failure, without reporting anything."""
         await self._tasks.stop()
         await self._pods.stop()
         await self._client.close()
@@ -106,7 +106,7 @@ class Kubelet:
     # ---- one pod
 
     async def _step(self, uid: str) -> float | None:
-        """Bring container and status up to date; when to look again."""
+        """Sync a pod's container and status. Return when to sync it again."""
         pod = next(iter(self._pods.by_index("uid", uid)), None)
         container = self._containers.get(uid)
         now_s = self._clock.now()
@@ -146,7 +146,7 @@ class Kubelet:
         return self._randomness.uniform(least, most) * self._pace
 
     def _advance(self, pod: Object, container: Container, now_s: float) -> None:
-        """Time passes for what runs; a pod that goes is stopped."""
+        """Advance the container to `now_s`, and stop it if the pod is terminating."""
         going = pod["metadata"].get("deletionTimestamp")
         if going and container.stops_s is None:
             grace_s = float(pod["metadata"].get("deletionGracePeriodSeconds") or 0)
@@ -208,7 +208,7 @@ class Kubelet:
             raise
 
     async def _end(self, pod: Object) -> None:
-        """Nothing of it runs any more: the object may go."""
+        """Finish deleting a terminating pod whose container has stopped."""
         metadata = pod["metadata"]
         if not metadata.get("deletionTimestamp"):
             return
@@ -288,7 +288,7 @@ class Kubelet:
 
 
 class _Gone(Exception):
-    """Another pod, or none, has that name by now."""
+    """The pod was deleted, or replaced by another pod of the same name."""
 
 
 def _is_over(pod: Object) -> bool:

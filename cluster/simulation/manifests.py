@@ -1,4 +1,4 @@
-"""Objects that users create, with the variety that a seed gives them. Pure."""
+"""The objects that simulated users create, varied by the seed. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def _spec(number: int = 1) -> Object:
 
 
 def healthy(number: int) -> Object:
-    """A change of a template: another version that works."""
+    """Return a pod template patch to a new, working version."""
     return {"metadata": {"annotations": {"sim/ready": None}}, "spec": _spec(number)}
 
 
@@ -80,7 +80,7 @@ def daemon_set(pick: Randomness) -> Object:
 
 
 def _work(pick: Randomness) -> Object:
-    """The template of pods that end after some seconds."""
+    """Return a template for pods that exit after a few seconds."""
     annotations = {
         "sim/run-s": str(pick.choice([0.5, 2, 5])),
         "sim/exit": pick.choice(["0", "0", "flaky", "1"]),

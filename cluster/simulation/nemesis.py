@@ -1,4 +1,4 @@
-"""What goes wrong in a seed, and when."""
+"""Plans and injects the faults of a seed."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Fault:
 
 
 MIDWAY_S = 3.0
-"""How long a fault waits for something to happen."""
+"""How long a fault waits for its trigger."""
 MANAGER = ("kill", "pause", "pause_midway", "kill_midway", "cut_off", "cut_off", "reset")
 SERVER = ("kill", "pause", "store_cut", "store_lag", "store_loss", "reset", "answers_lost")
 NODE = ("kill", "power_off", "cut_off", "unready")
@@ -31,7 +31,7 @@ SCHEDULER = ("kill", "pause", "cut_off")
 
 
 def plan(randomness: Randomness, world: World, until_s: float) -> list[Fault]:
-    """Of some kinds only, so that a seed is dense in them; none in a few seeds."""
+    """Plan faults of only a few kinds, so that each occurs often. A few seeds have no faults."""
     server = SERVER if world.links else [kind for kind in SERVER if not kind.startswith("store")]
     groups = {
         "manager": (world.managers, MANAGER), "server": (world.servers, server),
@@ -58,7 +58,7 @@ class Nemesis:
         self._world, self._random = world, randomness
 
     async def execute(self, faults: list[Fault]) -> None:
-        """Return when all of them are over."""
+        """Inject the faults and wait until all of them are over."""
         async with asyncio.TaskGroup() as group:
             for fault in faults:
                 group.create_task(self._run(fault))
@@ -72,7 +72,7 @@ class Nemesis:
         return found
 
     async def heal(self) -> None:
-        """Everything runs, and nothing is in its way."""
+        """Remove all faults and restart everything that is down."""
         world = self._world
         world.fabric.cut.clear()
         world.fabric.slow.clear()
@@ -110,7 +110,9 @@ class Nemesis:
             machine.resume()
 
     async def _pause_midway(self, name: str, lasts_s: float) -> None:
-        """While it makes or removes pods; for longer than it may lead without saying so."""
+        """Pause a component while it creates or deletes pods, possibly for longer than its
+        lease.
+        """
         await self._midway()
         await self._pause(name, lasts_s + self._random.choice([0.0, 6.0]))
 
@@ -126,7 +128,7 @@ class Nemesis:
                 await found.wait()
 
     async def _cut_off(self, name: str, lasts_s: float) -> None:
-        """From the API servers, all of them or one."""
+        """Partition a host from one or all API servers."""
         world = self._world
         servers = self._random.choice([world.servers, [self._random.choice(world.servers)]])
         ways = {(name, s) for s in servers} | {(s, name) for s in servers}
@@ -138,7 +140,7 @@ class Nemesis:
         world.fabric.heal()
 
     async def _answers_lost(self, server: str, lasts_s: float) -> None:
-        """What managers ask arrives; what is answered does not."""
+        """Drop a server's responses to the managers while still delivering their requests."""
         ways = {(server, manager) for manager in self._world.managers}
         self._world.fabric.cut |= ways
         await asyncio.sleep(lasts_s)
@@ -146,7 +148,7 @@ class Nemesis:
         self._world.fabric.heal()
 
     async def _reset(self, name: str, lasts_s: float) -> None:
-        """Its connections break, again and again."""
+        """Reset a host's connections repeatedly."""
         world, rounds = self._world, self._random.randint(1, 4)
         for _ in range(rounds):
             for other in list(world.machines):
@@ -170,7 +172,7 @@ class Nemesis:
         self._world.links[server].loss = 0.0
 
     async def _unready(self, node: str, lasts_s: float) -> None:
-        """Some of its pods fail their probes for a while."""
+        """Make some of a node's pods fail their readiness probes for a while."""
         now_s = self._world.machines[node].clock.now()
         for container in self._world.containers[node].values():
             if self._random.random() < 0.5:

@@ -1,4 +1,6 @@
-"""Bugs to plant in controllers and API servers: each breaks one rule, and a seed has to show it."""
+"""Bugs to plant in controllers and API servers. Each breaks one invariant, which a seed must
+find.
+"""
 
 from __future__ import annotations
 
@@ -52,11 +54,11 @@ def _down_and_one(original: Any) -> Any:
 
 
 async def _anything_may_go(*_: Any) -> None:
-    """No budget is asked."""
+    """Skip the disruption budget check."""
 
 
 async def _anything_is_there(client: Any, owner: Any) -> None:
-    """An owner need not exist to adopt."""
+    """Skip the check that an adopting owner still exists."""
 
 
 def _let_go_uncounted(original: Any) -> Any:
@@ -198,6 +200,6 @@ PLANTED: dict[str, Patch] = {
 
 @contextlib.contextmanager
 def planted(name: str) -> Iterator[None]:
-    """The bug is there while this is open."""
+    """Plant the bug for the duration of the block."""
     with PLANTED[name]():
         yield

@@ -1,4 +1,4 @@
-"""One seed: a control plane, its users, its faults, healing, and what the checks say."""
+"""Runs one seed: a control plane with users and faults, then recovery and the checks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ T = TypeVar("T")
 SETTLE_S, QUIET_S, AGAIN_S = 240.0, 10.0, 30.0
 MAX_VIOLATIONS = 50
 REVISIONS_MIN = 100
-"""A cluster that stores next to nothing breaks no promise, and shows none."""
+"""Minimum number of revisions. A run with almost no writes would pass trivially."""
 HEARTBEATS = ("coordination.k8s.io/leases/", "events/", "events.k8s.io/")
 
 
@@ -36,20 +36,20 @@ HEARTBEATS = ("coordination.k8s.io/leases/", "events/", "events.k8s.io/")
 class Report:
     seed: int
     replay: str
-    """The command that does the very same again."""
+    """The command that reproduces this run exactly."""
     faults: list[Any]
     actions: list[str]
     violations: list[str]
     trace_hash: str
     revisions: int
     settled_s: float
-    """Virtual seconds from healing until all was as asked for."""
+    """Virtual seconds from the end of the faults until the desired state was reached."""
     undecided: Sequence[str] = ()
     """The reasons why a run without violations proves nothing."""
 
 
 def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDOM) -> Report:
-    """The same seed gives the same trace, in every process with the same PYTHONHASHSEED."""
+    """Run a seed. It yields the same trace in every process with the same PYTHONHASHSEED."""
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed, kind, schedule), unexpected)
     report.violations.extend(unexpected)
@@ -59,12 +59,13 @@ def run_seed(seed: int, kind: type[World] = World, schedule: Schedule = AT_RANDO
 def deterministic(
     work: Callable[[VirtualLoop], Coroutine[Any, Any, T]], unexpected: list[str]
 ) -> T:
-    """Run in virtual time; `unexpected` collects exceptions that nobody caught."""
+    """Run in virtual time, collecting uncaught exceptions in `unexpected`."""
     loop = VirtualLoop()
     loop.set_task_factory(_numbered())
     loop.set_exception_handler(lambda _, context: _note(unexpected, context))
     logging.disable(logging.CRITICAL)
-    gc.disable()  # when it finds garbage depends on addresses, and finalizers would show
+    # Collection times depend on memory addresses, and finalizers would alter the trace.
+    gc.disable()
     try:
         return loop.run_until_complete(work(loop))
     finally:
@@ -76,7 +77,9 @@ def deterministic(
 
 
 def _numbered() -> Any:
-    """Tasks in a set are cancelled in the order of their hashes: let that be their numbers."""
+    """Return a task factory that hashes tasks by number, to make cancellation order
+    deterministic.
+    """
 
     class Task(asyncio.Task[Any]):
         count = 0
@@ -103,7 +106,7 @@ def _note(unexpected: list[str], context: dict[str, Any]) -> None:
 
 
 class Simulation:
-    """What one run is made of."""
+    """The components of one run."""
 
     def __init__(self, loop: VirtualLoop, seed: int, kind: type[World]) -> None:
         self.loop, self.seed = loop, seed
@@ -145,7 +148,7 @@ class Simulation:
             self.violations.append(text)
 
     async def settle(self) -> float:
-        """Wait until all is as asked for, and then see that nobody writes any more."""
+        """Wait until the desired state is reached, then check that all writes have stopped."""
         healed_s = self.loop.time()
         await self.users.settle()
         again_s = healed_s

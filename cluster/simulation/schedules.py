@@ -1,4 +1,4 @@
-"""What breaks in a run: faults that the seed chooses, all of them or some."""
+"""Fault schedules: all or a subset of the faults that a seed generates."""
 
 from __future__ import annotations
 
@@ -16,11 +16,13 @@ FAULTY_S = 50.0
 
 
 class Schedule(Protocol):
-    """`command` and `options`: what repeats the run, before and after its seed."""
+    """A fault schedule. `command` and `options` go before and after the seed in a replay
+    command.
+    """
 
     @property
     def command(self) -> str:
-        """Empty: that of the simulated world."""
+        """The replay command, or "" to use that of the simulated world."""
         ...
 
     @property
@@ -34,7 +36,7 @@ class Schedule(Protocol):
 
 
 class AtRandom:
-    """`only`: these of the faults, by their numbers from 1."""
+    """The seed's random faults. `only` selects a subset by number, starting at 1."""
 
     command = ""
 

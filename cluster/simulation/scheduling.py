@@ -1,8 +1,8 @@
-"""One seed of schedulers alone: several are active at once, are killed, paused and cut off.
+"""Simulates several concurrently active schedulers that are killed, paused and partitioned.
 
-No node may be given more than it has, and no pod two nodes, at any revision; and when all is well
-again, no pod may be left waiting that fits somewhere. Two schedulers compete for one lease, a
-third has its own, so that two are always active on the same pods and nodes.
+At no revision may a node be overcommitted or a pod be bound twice. After recovery, no pod that fits
+on a node may stay pending. Two schedulers compete for one lease and a third has its own, so two are
+always active on the same pods and nodes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def _cpu(pod: Object) -> int:
 
 
 class SchedulingWorld(World):
-    """Three schedulers, and nodes that are objects only."""
+    """Three schedulers, and nodes that exist only as API objects."""
 
     def __init__(
         self, loop: VirtualLoop, seed: int, observer: Any, late: Callable[[str], None]
@@ -72,7 +72,7 @@ class SchedulingWorld(World):
 
 
 class Users:
-    """Pods come and go, also at once in numbers; nodes are removed and added again."""
+    """Creates and deletes pods, sometimes in bursts, and removes and re-adds nodes."""
 
     def __init__(self, client: Client, randomness: Randomness, history: History) -> None:
         self._client, self._random, self._history = client, randomness, history
@@ -129,7 +129,7 @@ class Users:
             await asyncio.sleep(0.2)
 
     async def reap(self) -> None:
-        """In place of kubelets: pods that are being deleted go after a while."""
+        """Remove terminating pods after a delay, as kubelets would."""
         while True:
             await asyncio.sleep(0.5)
             for pod in self._history.kinds("Pod"):
@@ -155,7 +155,7 @@ def _pod_object(number: int, randomness: Randomness) -> Object:
     requests = {"cpu": randomness.choice(SIZES)}
     container = {"name": "c", "image": "i", "resources": {"requests": requests}}
     spec: Object = {"containers": [container], "terminationGracePeriodSeconds": 1}
-    spec["tolerations"] = [{"operator": "Exists"}]  # Nobody says that the nodes are ready.
+    spec["tolerations"] = [{"operator": "Exists"}]  # No kubelet marks the nodes as ready.
     if randomness.random() < 0.1:
         spec["priorityClassName"] = "system-cluster-critical"
     metadata = {"name": f"pod-{number}", "namespace": "default"}
@@ -176,7 +176,7 @@ class Report:
 
 
 def run_seed(seed: int) -> Report:
-    """The same seed gives the same trace, in every process with the same PYTHONHASHSEED."""
+    """Run a seed. It yields the same trace in every process with the same PYTHONHASHSEED."""
     unexpected: list[str] = []
     report = deterministic(lambda loop: _run(loop, seed), unexpected)
     report.violations.extend(unexpected)
@@ -227,7 +227,7 @@ def _plan(randomness: Randomness, world: World) -> list[Fault]:
 
 
 def _left(history: History, placement: Placement) -> Iterator[str]:
-    """Pods that wait although there is room for them."""
+    """Report the pods that are pending although a node has room for them."""
     nodes = [node["metadata"]["name"] for node in history.kinds("Node")]
     free = {n: NODE_CPU - placement.taken(n, "cpu") for n in nodes}
     for pod in history.kinds("Pod"):

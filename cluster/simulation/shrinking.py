@@ -1,4 +1,4 @@
-"""Which of the faults of a seed are needed for it to fail. Pure."""
+"""Finds the faults that a seed needs in order to fail. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ T = TypeVar("T")
 
 
 def smallest(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
-    """Some items with which it fails, and does not if any one of them is left out. Larger parts are
-    left out first, as in delta debugging (Zeller and Hildebrandt, 2002)."""
+    """Return a subset that fails, and that passes if any single item is removed.
+
+    Larger chunks are removed first, as in delta debugging (Zeller and Hildebrandt, 2002).
+    """
     kept, size = [*items], len(items)
     while size:
         fewer = _without_parts(kept, size, fails)
@@ -21,7 +23,7 @@ def smallest(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T
 
 
 def _without_parts(items: list[T], size: int, fails: Callable[[Sequence[T]], bool]) -> list[T]:
-    """Without each part of this size that is not needed."""
+    """Remove each chunk of this size that the failure does not depend on."""
     start = 0
     while start < len(items):
         fewer = items[:start] + items[start + size :]

@@ -1,4 +1,4 @@
-"""One store in memory, as each API server reaches it: late, cut off, or without an answer."""
+"""An in-memory store whose link to each API server can lag, be cut or lose responses."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ Observer = Callable[[int, Sequence[Event]], None]
 
 
 class ObservedStore(MemoryStore):
-    """Tells `observer` of every revision, before anybody else hears of it, and `late` of the terms
-    of leaders that writes named when they were over."""
+    """A store that reports every revision to `observer` before any client sees it.
+
+    It calls `late` for each write that names a leader term that has already expired.
+    """
 
     def __init__(self, observer: Observer, late: Callable[[str], None]) -> None:
         super().__init__()
@@ -45,7 +47,7 @@ class ObservedStore(MemoryStore):
 
 
 def _named(op: Op) -> Iterator[bytes]:
-    """The terms in which a write is made; not the one that it begins itself."""
+    """Yield the leader terms that a write is fenced by, excluding a term that it starts itself."""
     for compare in op.compare if isinstance(op, Txn) and op.success else ():
         begins = compare.target == "create" and compare.op == "="
         if compare.key.startswith(FENCES.encode()) and not begins:
@@ -54,17 +56,17 @@ def _named(op: Op) -> Iterator[bytes]:
 
 @dataclass
 class Link:
-    """Between one API server and the store."""
+    """The link between one API server and the store."""
 
     cut: bool = False
     loss: float = 0.0
-    """Share of the calls that fail, half of them after they were carried out."""
+    """Fraction of calls that fail, half of them after being applied."""
     lag_s: float = 0.0
-    """How much later what is watched arrives."""
+    """Delay of watch events."""
 
 
 class RemoteStore(StoreCalls):
-    """The store of one process; ends with it, since all its waiting is on the process's clock."""
+    """One process's store client. It waits only on that process's clock, so it dies with it."""
 
     def __init__(self, store: ObservedStore, seams: Seams, link: Link) -> None:
         self._store, self._seams, self._link = store, seams, link

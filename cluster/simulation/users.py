@@ -1,4 +1,4 @@
-"""What people do to a cluster: a list of small actions on a few objects, chosen by the seed."""
+"""Simulated users: small actions on a few objects, chosen by the seed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Action = Callable[[], Awaitable[None]]
 
 
 class Users:
-    """Acts through a client of its own; reads what there is from the history of the store."""
+    """Writes through its own API client, and reads the current state from the store's history."""
 
     def __init__(
         self, client: Client, randomness: Randomness, history: History,
@@ -32,13 +32,13 @@ class Users:
         self._ownership, self._clock = ownership, clock
         self.done: list[str] = []
         self.forced: set[str] = set()
-        """Uids of pods that were removed without waiting for their containers."""
+        """UIDs of pods that were force-deleted without waiting for their containers."""
         self._number = 0
         self._last_template: Object = {}
         self._actions = self._choose()
 
     def _choose(self) -> list[Action]:
-        """Some themes only, so that what happens in a seed is dense."""
+        """Choose actions from only a few themes, so that each occurs often in a seed."""
         themes = {
             "deployments": [self._deployment] * 3 + [self._some_pod],
             "statefulsets": [self._stateful_set] * 3 + [self._some_pod],
@@ -56,7 +56,7 @@ class Users:
         return [action for name in dict.fromkeys(names) for action in themes[name]]
 
     async def run(self) -> None:
-        """For ever."""
+        """Perform random actions until cancelled."""
         while True:
             await self._clock.sleep(self._random.expovariate(1.0))
             await self._try(self._random.choice(self._actions))
@@ -66,9 +66,9 @@ class Users:
             await action()
 
     async def settle(self) -> None:
-        """Undo what keeps things from becoming as they should; until it has worked.
+        """Undo everything that prevents convergence, retrying until that succeeds.
 
-        Once is not enough: what a user asked for last may still be on its way.
+        One pass is not enough, because a user's last request may still be in flight.
         """
         self._last_template = self._last_template or manifests.healthy(self._next())
         while True:
@@ -93,7 +93,7 @@ class Users:
         for pod in self._find("Pod"):
             if (pod["metadata"].get("labels") or {}).get("app", "").endswith("-out"):
                 self._history.blamed.add(pod["metadata"]["uid"])
-                await self._delete("pods", pod)  # It may have the name of an identity.
+                await self._delete("pods", pod)  # It may occupy the name of a StatefulSet's pod.
         for each in self._history.kinds("ReplicaSet"):
             template = each["spec"]["template"]["metadata"].get("annotations") or {}
             if "sim/ready" in template and not each["metadata"].get("ownerReferences"):
@@ -130,7 +130,7 @@ class Users:
         )
 
     async def _change(self, resource: str, kind: str, name: str, new: Object, changes: Any) -> None:
-        """Create it if it is not there; change it, or at times delete it, otherwise."""
+        """Create the object if it is missing. Otherwise update it, or occasionally delete it."""
         found = [o for o in self._find(kind) if o["metadata"]["name"] == name]
         if not found:
             await self._create(resource, new)
@@ -199,7 +199,7 @@ class Users:
         await self._change(CRONJOBS, "CronJob", "tick", new, changes)
 
     async def _some_pod(self) -> None:
-        """Delete a pod; now and then without waiting for it."""
+        """Delete a pod, occasionally by force."""
         pods = [p for p in self._find("Pod") if is_active(p)]
         if not pods:
             return
@@ -215,7 +215,7 @@ class Users:
         )
 
     async def _relabel(self) -> None:
-        """Take a pod out of its owner's sight, or give it back."""
+        """Relabel a pod so that it leaves or rejoins its owner's selector."""
         pods = [p for p in self._find("Pod") if is_active(p)]
         pods = [p for p in pods if (p["metadata"].get("labels") or {}).get("app")]
         if not pods:
@@ -256,7 +256,7 @@ class Users:
         )
 
     async def _drain(self) -> None:
-        """As kubectl: cordon, evict all but daemons, and after a while uncordon."""
+        """Drain like kubectl: cordon, evict all but DaemonSet pods, and uncordon later."""
         nodes = self._history.kinds("Node")
         if not nodes:
             return
@@ -293,7 +293,7 @@ class Users:
         await self._create(resource, obj)
 
     async def _config_maps(self) -> None:
-        """Trees of config maps: only the collector acts on them."""
+        """Build ownership trees of ConfigMaps, which only the garbage collector acts on."""
         maps = [m for m in self._find("ConfigMap") if m["metadata"]["name"].startswith("map-")]
         if len(maps) < 3 or (len(maps) < 12 and self._random.random() < 0.7):
             owners = self._random.sample(maps, min(len(maps), self._random.randint(0, 2)))

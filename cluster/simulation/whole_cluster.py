@@ -1,4 +1,4 @@
-"""A whole cluster: the control plane on a store of real members, which fail as well."""
+"""A simulated control plane on a store of real members, which also get faults."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from raftstore.types import Store
 
 MEMBERS = 3
 SETTINGS = {"snapshot_entries": 600, "keep_entries": 100, "segment_bytes": 256 << 10}
-"""Small enough for a snapshot or two in a minute."""
+"""Small enough to cause one or two snapshots per minute."""
 EQUAL_S = 20.0
 
 
 class WholeCluster(World):
-    """The clients of its store are the API servers."""
+    """A world whose API servers are clients of a replicated store."""
 
     command = "scripts/simulate cluster --seeds "
 
@@ -37,7 +37,7 @@ class WholeCluster(World):
         await super().begin()
 
     def _store_of(self, server: str, seams: Seams) -> Store | None:
-        """None: it dials the members itself."""
+        """Return None, so that the API server connects to the members itself."""
         return None
 
     def store_faults(self, until_s: float) -> Sequence[Fault]:

@@ -1,4 +1,4 @@
-"""The machines of one seed and what runs on them: real components over simulated seams."""
+"""The simulated hosts of one seed, which run real components over simulated seams."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ from raftstore.types import Event, Store
 ELECTION = {"lease_s": 5.0, "renew_s": 3.5, "retry_s": 0.7}
 NODE_GRACE_S, TOLERATION_S = 8.0, 5
 ADMIN, MANAGER, SCHEDULER = "admin", "system:kube-controller-manager", "system:kube-scheduler"
-"""Users, and their tokens."""
+"""User names, which also serve as their tokens."""
 SHUT_DOWN_ROUNDS = 60
 Observer = Callable[[int, Sequence[Event], float], None]
 
 
 def _write_files(folder: str) -> dict[str, str]:
-    """A certificate that no simulated link shows to anybody, and the administrator's token."""
+    """Write the token file, and a certificate that simulated links never present."""
     certificate, key = always_the_same("simulation")
     parts = {"ca": certificate, "cert": certificate, "key": key}
     users = enumerate((ADMIN, MANAGER, SCHEDULER))
@@ -44,8 +44,11 @@ def _write_files(folder: str) -> dict[str, str]:
 
 
 class World:
-    """`observer` is told of every revision; `started` of every container that begins to run, and
-    `late` of every write of a leader whose term was over."""
+    """The hosts and components of a simulation.
+
+    `observer` is called for every revision, `started` for every container start, and `late` for
+    every write by a leader whose term has expired.
+    """
 
     command = "scripts/simulate controllers --seeds "
 
@@ -66,12 +69,12 @@ class World:
         names = [*self.servers, *self.managers, *self.schedulers, *self.nodes, "user"]
         self.machines = {name: Machine(name, self.fabric, str(seed)) for name in names}
         self.when_pods_change: list[Callable[[], None]] = []
-        """Called once each, in the middle of what a controller does."""
+        """One-shot callbacks that run in the middle of a controller's work."""
         self.endpoints: list[str] = []
-        """Of the store's members, if they are real."""
+        """The endpoints of the store members, if these are real."""
         self._running: list[Any] = []
         self.started_servers: dict[str, ApiServer] = {}
-        """By machine: the last one."""
+        """The most recently started API server of each host."""
         self._folder = tempfile.TemporaryDirectory(prefix="raykube-simulation-")
         self._files = _write_files(self._folder.name)
 
@@ -92,21 +95,21 @@ class World:
             await self.start(name)
 
     def store_faults(self, until_s: float) -> Sequence[Any]:
-        """Of the store itself, beside those of the links to it."""
+        """Plan the faults of the store itself, as opposed to those of its links."""
         return ()
 
     async def break_store(self, faults: Sequence[Any]) -> None:
-        """Return when the last one has begun."""
+        """Inject the store faults and return when the last one has begun."""
 
     async def heal_store(self) -> None:
-        """No faults any more."""
+        """Remove all store faults."""
 
     async def judge_store(self) -> list[str]:
-        """What it did wrong."""
+        """Return the store's invariant violations."""
         return []
 
     async def start(self, name: str) -> None:
-        """Boot a machine with what belongs on it."""
+        """Boot a host and start its component."""
         seams = self.machines[name].boot()
         kind = name.partition("-")[0]
         await {
@@ -115,7 +118,7 @@ class World:
         }[kind](name, seams)  # fmt: skip
 
     def kill(self, name: str) -> None:
-        """End its process; what runs on a node goes on."""
+        """Kill a host's process. A node's containers keep running."""
         self.machines[name].kill(power_loss=False)
 
     def power_off(self, name: str) -> None:
@@ -172,9 +175,9 @@ class World:
         self._started(node, container)
 
     async def shut_down(self) -> None:
-        """Nothing that is left may act any more, whenever it is collected.
+        """Stop all tasks, so that none can act later, when it is garbage collected.
 
-        What a task does when it is cancelled may wait for what never comes: cancelled again.
+        A cancelled task may block forever in its cleanup, so cancellation is repeated.
         """
         for process in self.fabric.processes:
             process.kill()

@@ -1,6 +1,6 @@
-"""An experiment during a stress test, and one result of both.
+"""Runs an experiment during a stress test and merges the two results.
 
-It has a process of its own: its checks would hold up the requests that are timed.
+The experiment has its own process, because its checks would delay the timed requests.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 
 
 async def run(command: Sequence[str]) -> Row:
-    """The result that `raykube chaos run` prints. If cancelled, that of its early end."""
+    """Run `raykube chaos run` and return its result. Cancellation returns the partial result."""
     process = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, process_group=0
     )
@@ -43,7 +43,9 @@ async def _printed(process: asyncio.subprocess.Process) -> bytes:
 
 
 def joined(stress: Row, experiment: Row) -> Row:
-    """The worse verdict, and what the experiment saw at the times of the stress test."""
+    """Merge two results: take the worse verdict, and shift the experiment to the test's
+    timeline.
+    """
     verdicts, reasons = [stress["verdict"], experiment["verdict"]], [*experiment["reasons"]]
     if experiment["verdict"] == PASSED and not experiment.get("faults"):
         verdicts.append(UNDECIDED)

@@ -17,7 +17,7 @@ CONDITIONS = (
 
 @dataclass
 class PodTimes:
-    """Times are seconds of the monotonic clock."""
+    """The lifecycle times of one pod, in seconds on the monotonic clock."""
 
     group: str
     created_s: float

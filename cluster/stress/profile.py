@@ -36,7 +36,7 @@ class ObjectSet:
 @dataclass(frozen=True)
 class Profile:
     p99_s: Mapping[str, float]
-    """By verb, and for POD_START."""
+    """p99 latency objectives, by verb and for POD_START."""
     failed_percent: float
     objects: Sequence[ObjectSet] = ()
 
@@ -66,7 +66,7 @@ def _pod(number: int) -> Object:
 
 
 def read(name: str) -> Profile:
-    """Raises OSError, or ValueError with everything that is wrong."""
+    """Read a profile by name or path. Raises OSError, or ValueError listing all problems."""
     own = resources.files(__package__)
     file = own.joinpath("profiles", f"{name}.yaml") if name in (KUBERNETES, FAULTS) else Path(name)
     return config_files.read(file.read_bytes(), name, lambda found: parse(found, Path(name).parent))

@@ -37,15 +37,15 @@ REACH_S = 120.0
 LOOK_S = 0.05
 DESCRIBE_S = 30.0
 MANIFESTS = (".json", ".yaml", ".yml")
-"""What `kubectl apply` takes of a folder."""
+"""The file extensions that `kubectl apply` reads from a directory."""
 FAULT_S = 600.0
-"""A fault ends after it, should the test have died."""
+"""A fault expires after this time, in case the test process has died."""
 MANAGER = "raykube-testing"
 _REAL_NODES = "!raykube.dev/fleet"
 
 
 class Parts(Protocol):
-    """How components are taken away and given back."""
+    """Stops and restarts the components of a cluster."""
 
     def take(self, component: str) -> None: ...
 
@@ -129,9 +129,9 @@ class Cluster:
     # ---- objects
 
     def apply(self, manifest: str | Path | Mapping[str, Any], namespace: str = "") -> list[Object]:
-        """Server-side apply of YAML text, a file, a folder of files or an object.
+        """Server-side apply YAML text, a file, a directory of files or an object.
 
-        A definition is served after it.
+        Waits until any applied CustomResourceDefinition is served.
         """
         return [self._apply(obj, namespace) for obj in _objects(manifest)]
 
@@ -148,20 +148,20 @@ class Cluster:
         return answer
 
     def get(self, kind: str, name: str, namespace: str = "") -> Object:
-        """Raises `ApiError`, with `code` 404 if it is not there."""
+        """Get an object. Raises `ApiError` with `code` 404 if it does not exist."""
         resource = self._resource(kind)
         place = self._place(resource, namespace)
         return self._do(lambda: self._client.get(resource, name, place))
 
     def list(self, kind: str, namespace: str = "", selector: str = "") -> list[Object]:
-        """Of all namespaces unless one is given."""
+        """List objects, in all namespaces unless one is given."""
         resource = self._resource(kind)
         page = self._do(lambda: self._client.list(resource, namespace, label_selector=selector))
         found: list[Object] = page["items"]
         return found
 
     def everything(self, without: Container[str] = ()) -> Sequence[Object]:
-        """All objects of all kinds, but for resources of these names: "events"."""
+        """List the objects of all kinds, except the resources in `without`, such as "events"."""
         served = self._do(lambda: discovery.served(self._client)).preferred
         wanted = [r for r in served if "list" in r.verbs and r.plural not in without]
         return [obj for resource in wanted for obj in self._all(resource)]
@@ -171,12 +171,12 @@ class Cluster:
         return cast(Sequence[Object], page["items"])
 
     def revision(self) -> int:
-        """The newest `resourceVersion`."""
+        """Return the latest `resourceVersion`."""
         page = self._do(lambda: self._client.list("namespaces", limit=1))
         return int(page["metadata"]["resourceVersion"])
 
     def patch(self, kind: str, name: str, patch: Object, namespace: str = "") -> Object:
-        """A merge patch."""
+        """Apply a JSON merge patch."""
         resource = self._resource(kind)
         place = self._place(resource, namespace)
         return self._do(lambda: self._client.patch(resource, name, patch, place))
@@ -184,7 +184,7 @@ class Cluster:
     def delete(
         self, kind: str, name: str, namespace: str = "", grace_period_s: int | None = None
     ) -> None:
-        """Asks for it; `wait_gone` waits until it has happened."""
+        """Request deletion. Use `wait_gone` to wait until the object is removed."""
         resource = self._resource(kind)
         place = self._place(resource, namespace)
         self._do(lambda: self._client.delete(resource, name, place, grace_period_s=grace_period_s))
@@ -199,9 +199,10 @@ class Cluster:
         namespace: str = "",
         timeout_s: float = WAIT_S,
     ) -> Object:
-        """The object, once it is there and `check` holds for it. Raises TimeoutError.
+        """Wait until the object exists and passes `check`, and return it. Raises TimeoutError.
 
-        A check may look for fields that are not there yet."""
+        The check may access fields that do not exist yet.
+        """
         seen: object = None
         end_s = time.monotonic() + timeout_s
         while time.monotonic() < end_s:
@@ -226,7 +227,7 @@ class Cluster:
     def wait_gone(
         self, kind: str, name: str, namespace: str = "", timeout_s: float = WAIT_S
     ) -> None:
-        """Raises TimeoutError."""
+        """Wait until the object no longer exists. Raises TimeoutError."""
         end_s = time.monotonic() + timeout_s
         while time.monotonic() < end_s:
             try:
@@ -325,7 +326,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def without(self, component: str) -> Iterator[None]:
-        """Take one away, such as `api-server-0`; it is back and works when the block ends."""
+        """Stop a component, such as `api-server-0`, for the block. It is ready again on exit."""
         self._own_parts().take(component)
         try:
             yield
@@ -335,7 +336,7 @@ class Cluster:
 
     @contextlib.contextmanager
     def api_fault(self, effect: str, **settings: Any) -> Iterator[None]:
-        """Chosen clients meet it until the block ends; one at a time.
+        """Inject an API fault for selected clients during the block, one fault at a time.
 
         `kube.api_fault("Error", code=429, requests={"user_agent": "my-operator*"})`
         """
@@ -346,7 +347,7 @@ class Cluster:
             self.end_faults()
 
     def begin_api_fault(self, settings: Mapping[str, Any]) -> None:
-        """Settings: `cluster.apiserver.injection.rules.Rule`."""
+        """Start an API fault. For the settings, see `cluster.apiserver.injection.rules.Rule`."""
         self._own_parts().inject(Injection("api", settings, FAULT_S, id=self._fault_id))
 
     def end_faults(self) -> Evidence:
@@ -358,7 +359,7 @@ class Cluster:
         return total
 
     def kubectl(self, *words: str, stdin: str = "") -> str:
-        """What the real one prints. Raises CalledProcessError, whose `stderr` says why."""
+        """Run kubectl and return its output. Raises CalledProcessError, which has its `stderr`."""
         command = ["kubectl", "--kubeconfig", self.kubeconfig, *words]
         return subprocess.run(
             command, input=stdin, check=True, capture_output=True, text=True
@@ -367,7 +368,7 @@ class Cluster:
     # ---- kinds
 
     def _resource(self, kind: str, api_version: str = "") -> Resource:
-        """Asks the server again about a kind that was not served before."""
+        """Look up a kind's resource, repeating discovery if the kind is not known yet."""
         found = _find(self._known, kind, api_version)
         if found is None:
             self._known = self._do(lambda: discovery.served(self._client)).preferred
@@ -377,7 +378,7 @@ class Cluster:
         return found
 
     def _await_served(self, kind: str) -> None:
-        """A server takes some time to serve what it has accepted. Raises TimeoutError."""
+        """Wait until the API server serves a newly defined kind. Raises TimeoutError."""
         end_s = time.monotonic() + WAIT_S
         while time.monotonic() < end_s:
             with contextlib.suppress(LookupError):

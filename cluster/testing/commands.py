@@ -15,7 +15,7 @@ from actors import control, discovery
 from actors.injection import Evidence, Injection
 
 HELD_DOWN = "1h"
-"""A component is given back long before, unless the test's process has died."""
+"""A stopped component restarts after this time, in case the test process has died."""
 NO_CLUSTER, STOPPED = 3, 6
 """Exit codes of the command."""
 

@@ -1,4 +1,4 @@
-"""`dev_cluster`: a whole control plane and simulated nodes in one process beside the test."""
+"""`dev_cluster`: a complete control plane and simulated nodes in one child process of the test."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ AUDIT_POLICY = "audit-policy.yaml"
 
 @contextlib.contextmanager
 def dev_cluster(nodes: int = 1, audit_policy: str = "") -> Iterator[Cluster]:
-    """API server, controllers, scheduler, store in memory. Pods are Running, but no program is.
+    """Run an API server, controllers, a scheduler and an in-memory store for the block.
 
-    Components: `api-server`, `controller-manager`, `scheduler`, `nodes`. With an audit policy, as
-    YAML, requests are noted in `audit.log` beside the kubeconfig. Nothing is left when the block
-    ends, or the test's process does.
+    Pods become Running but execute nothing. The components are `api-server`, `controller-manager`,
+    `scheduler` and `nodes`. With an audit policy (YAML text), requests are logged to `audit.log`
+    next to the kubeconfig. Everything is removed when the block or the test process exits.
     """
     with tempfile.TemporaryDirectory(prefix="raykube-dev-") as folder:
         if audit_policy:
@@ -38,7 +38,7 @@ def dev_cluster(nodes: int = 1, audit_policy: str = "") -> Iterator[Cluster]:
 
 
 class _DevProcess:
-    """Obeys lines on its standard input, and ends with it."""
+    """The cluster's process. It reads commands from standard input and exits when that closes."""
 
     def __init__(self, folder: Path, nodes: int) -> None:
         command = [sys.executable, "-P", "-m", f"{__package__}.dev_server", str(folder), str(nodes)]

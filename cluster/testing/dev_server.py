@@ -1,11 +1,12 @@
-"""The process of a `dev_cluster`: `python -m cluster.testing.dev_server FOLDER NODES`.
+"""The process of a `dev_cluster`: `python -m cluster.testing.dev_server DIRECTORY NODES`.
 
-Prints a line with `""` when it is ready, and one for each request on its standard input, which are
-`["stop" or "start", COMPONENT]` and `["inject", COMPONENT, FAULT, SETTINGS, SECONDS, ID]`: an error
-message, `""`, or the evidence of faults by id. It exits when that input is closed.
+It prints the line `""` when it is ready, and one response line for each request on standard input.
+Requests are `["stop" or "start", COMPONENT]` and `["inject", COMPONENT, FAULT, SETTINGS, SECONDS,
+ID]`. A response is an error message, `""`, or the evidence of faults by ID. The process exits when
+its input is closed.
 
-Where the folder has an `audit-policy.yaml`, requests are noted in `audit.log`, and a program under
-test gets a user of its own from `operator.kubeconfig`.
+If the directory has an `audit-policy.yaml`, requests are logged to `audit.log`, and
+`operator.kubeconfig` gives the program under test its own user.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from raftstore.testing import MemoryStore
 HOST = "127.0.0.1"
 FLEET = "nodes"
 ELECTION = {"lease_s": 3600.0, "renew_s": 3000.0, "retry_s": 0.1}
-"""There is only one of each, and a test may stop the whole process for a while."""
+"""Long leases: each component has one replica, and a test may pause the whole process."""
 
 
 class DevServer:
@@ -104,7 +105,9 @@ class DevServer:
         }  # fmt: skip
 
     def _front_proxies(self) -> dict[str, Any]:
-        """There are none; programs that let the API server identify users ask for their CA."""
+        """Return a front proxy config. No proxy exists, but delegated authentication needs the
+        CA.
+        """
         authority = Authority.create("raykube-dev-front-proxy-ca")
         ca = self._file("front-proxy-ca.crt", lambda: authority.pair.certificate)
         return {"ca": ca, "allowed_names": ["front-proxy-client"]}

@@ -1,4 +1,4 @@
-"""`full_cluster`: what `raykube up` starts, for the time of a block."""
+"""`full_cluster`: a cluster started with `raykube up` for the duration of a block."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ NAME = "test"
 
 @contextlib.contextmanager
 def full_cluster(*options: str) -> Iterator[Cluster]:
-    """`options` are those of `raykube up`: `full_cluster("--nodes", "2")`.
+    """Run a full cluster with the given `raykube up` options: `full_cluster("--nodes", "2")`.
 
-    Components are named as in `raykube status`. Nothing is left when the block ends."""
-    home = tempfile.mkdtemp(prefix="rk-")  # short: it holds a Unix socket
+    Components have the names that `raykube status` shows. The cluster is removed on exit.
+    """
+    home = tempfile.mkdtemp(prefix="rk-")  # The path must be short: it holds a Unix socket.
     commands = Commands(home, NAME)
     kubeconfig = Path(home, "kubeconfig")
     try:

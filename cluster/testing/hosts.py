@@ -1,8 +1,8 @@
-"""Several hosts on one machine: namespaces of network, processes and mounts for each, a switch
-between them, a raylet on each.
+"""Emulates several hosts on one, each with its own network, PID and mount namespaces and raylet.
 
-Needs root, iproute2 and util-linux. What runs on a host ends with it. As a context nothing is left
-behind; otherwise they stay until `remove`, also for other processes, by `state`.
+A virtual switch connects the hosts. This requires root, iproute2 and util-linux. A host's processes
+die with it. Used as a context manager, the hosts are removed on exit. Otherwise they stay until
+`remove` is called, and other processes can attach to them through `state`.
 """
 
 from __future__ import annotations
@@ -31,22 +31,24 @@ _PATIENT = ("RAY_health_check_failure_threshold", "RAY_gcs_rpc_server_reconnect_
 QUICK = {name: value for name, value in SETTINGS.items() if name not in _PATIENT} | {
     "RAY_START_HOOK": ray_lean.HOOK
 }
-"""Ray notices losses as soon as it does by itself. It starts without the agents that take most of
-the time of `ray start`."""
+"""Ray keeps its default failure detection, but starts without the agents that take most of the time
+of `ray start`.
+"""
 _INIT = """
 mount --make-rprivate / && mount --bind "$1" "$2" && mount -t tmpfs -o size=1g shm /dev/shm || exit
 while :; do sleep 3600; done
 """
-"""The first process of a host. Its shell also reaps what its parents have left."""
+"""The init process of a host. Its shell also reaps orphans."""
 
 
 class Hosts:
-    """A context: host 1 has Ray's head, the others join it. Hosts are 10.77.0.1 and up.
+    """A set of emulated hosts, from 10.77.0.1 up. Host 1 runs the Ray head and the others join
+    it.
 
-    `disk` is a folder that is another one on each host. `settings`: of Ray, as environment.
-    `labels`: whether each host has the label `host`. `off`: how many are to be powered on later.
-    `pythons`: the interpreters that run Ray on some hosts, by number, instead of this one.
-    `dashboard`: whether the head serves `ray job submit`, which needs `ray[default]`.
+    `disk` is a path that is a different directory on each host. `settings` are environment
+    variables for Ray. `labels` gives each host the label `host`. `off` is the number of hosts that
+    start powered off. `pythons` maps host numbers to other interpreters to run Ray with.
+    `dashboard` makes the head serve `ray job submit`, which needs `ray[default]`.
     """
 
     def __init__(
@@ -65,12 +67,12 @@ class Hosts:
         self.settings = dict(settings)
         self._prefix = f"rk{secrets.token_hex(3)}"
         self._inits: dict[int, int] = {}
-        """Pids: whoever ends one ends its host."""
+        """The PID of each host's init process. Killing it stops the host."""
         self._folder = folder or tempfile.mkdtemp(prefix="rk-hosts-")
 
     @classmethod
     def of(cls, state: Mapping[str, Any]) -> Hosts:
-        """Those that another process has made."""
+        """Attach to hosts that another process created."""
         found = cls(state["count"], settings=state["settings"], labels=state["labels"],
                     folder=state["folder"])  # fmt: skip
         found._prefix = state["prefix"]
@@ -89,7 +91,7 @@ class Hosts:
         return range(1, self._count + 1)
 
     def is_on(self, number: int) -> bool:
-        """By the words that its first process was started with: pids are used again."""
+        """Return whether a host is running. Checks the command line, because PIDs are reused."""
         try:
             words = Path(f"/proc/{self._inits[number]}/cmdline").read_bytes()
         except (KeyError, OSError):
@@ -121,11 +123,11 @@ class Hosts:
 
     @property
     def exist(self) -> bool:
-        """They do not outlive a start of this machine."""
+        """Return whether the hosts still exist. They do not survive a reboot."""
         return Path("/run/netns", self._switch).exists()
 
     def create(self) -> None:
-        """Raises RuntimeError if Ray does not start."""
+        """Create the hosts. Raises RuntimeError if Ray fails to start."""
         try:
             os.makedirs(self._folder, exist_ok=True)
             ray_head.write_token(self._folder)
@@ -144,21 +146,21 @@ class Hosts:
         self.remove()
 
     def run(self, number: int, command: Sequence[str]) -> int:
-        """Run a command on a host to its end; its exit code."""
+        """Run a command on a host and return its exit code."""
         inside = [*self.inside(number), *command]
         return subprocess.run(inside, env=self.environment, check=False).returncode
 
     def inside(self, number: int) -> list[str]:
-        """What to put before a command that is to run on a host."""
+        """Return the prefix that runs a command on a host."""
         namespaces = [f"--target={self._first_pid(number)}", "--net", "--pid", "--mount"]
         return ["nsenter", *namespaces, f"--wdns={os.getcwd()}", "--"]
 
     def link(self, number: int, state: str) -> None:
-        """`up` or `down`: of the cable between a host and the switch."""
+        """Set the link between a host and the switch to `up` or `down`."""
         _ip("-n", self._switch, "link", "set", f"v{number}", state)
 
     def power_on(self, number: int) -> None:
-        """With Ray. What is on its disk is as it was."""
+        """Boot a host and start Ray on it. Its disk keeps its contents."""
         own = f"{self._folder}/disks/{number}"
         for folder in (own, self.disk):
             os.makedirs(folder, exist_ok=True)
@@ -176,24 +178,24 @@ class Hosts:
         self.start_ray(number)
 
     def power_off(self, number: int) -> None:
-        """All of its processes end at once, and nothing answers at its address."""
+        """Kill all processes of a host at once and make its address unreachable."""
         if self.is_on(number):
             self.link(number, "down")
             _end(self._inits.pop(number))
 
     def kill_ray_head(self) -> None:
-        """Only the process that knows the whole Ray cluster."""
+        """Kill only Ray's GCS server."""
         subprocess.run([*self.inside(1), "pkill", "-KILL", "-x", "gcs_server"], check=True)
 
     def restart_ray(self, number: int) -> None:
-        """`ray stop` ends the Ray of its own host only."""
+        """Restart Ray on a host. `ray stop` affects only the host that it runs on."""
         stopping = [sys.executable, "-m", "ray.scripts.scripts", "stop", "--force"]
         inside = [*self.inside(number), *stopping]
         subprocess.run(inside, env=self.environment, capture_output=True, check=True)
         self.start_ray(number)
 
     def start_ray(self, number: int) -> None:
-        """As a person does. Raises RuntimeError with what Ray says."""
+        """Run `ray start` as a user would. Raises RuntimeError with Ray's output."""
         own = address(number)
         place = ["--head", f"--port={PORT}"] if number == 1 else [f"--address={self.ray_address}"]
         options = [
@@ -227,7 +229,7 @@ class Hosts:
             raise RuntimeError(f"Ray did not start on {own}:\n{said}")
 
     def _first_pid(self, number: int) -> int:
-        """Of the host's first process, once it has its disk."""
+        """Return the PID of the host's first process, once its disk is mounted."""
         init, deadline_s = self._inits[number], time.monotonic() + 10
         while time.monotonic() < deadline_s:
             children = Path(f"/proc/{init}/task/{init}/children").read_text("utf-8")
@@ -262,9 +264,9 @@ class Hosts:
 
 
 def quick(count: int, *, off: int = 0, keep_head: bool = False, **settings: str) -> Hosts:
-    """With Ray as it comes, but for what QUICK and `settings` say.
+    """Return hosts with Ray's default settings, overridden by QUICK and `settings`.
 
-    `keep_head`: Ray's head keeps its data on disk, if this release of Ray can.
+    With `keep_head`, the Ray head persists its data on disk if this Ray release supports that.
     """
     made = Hosts(count, settings={**QUICK, **settings}, labels=False, off=off)
     if keep_head:
@@ -273,7 +275,7 @@ def quick(count: int, *, off: int = 0, keep_head: bool = False, **settings: str)
 
 
 def _end(pid: int) -> None:
-    """Whether it is a child of this process or of another one."""
+    """Kill a process and wait for it to exit, whether or not it is a child of this process."""
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
     with contextlib.suppress(ChildProcessError):

@@ -1,6 +1,6 @@
-"""Clusters of ordinary users: in namespaces of their own, in which the user counts as root.
+"""Rootless clusters, which run in their own namespaces with the user mapped to root.
 
-There pods have networks, and Services any port, as where root runs the nodes. `namespaces` makes
-and enters them, `init` is their first process, `doorway` lets the machine in, `way_out` lets pods
-out.
+In these namespaces pods have their own networks and Services can use any port, as in a cluster run
+by root. `namespaces` creates and enters the namespaces, `init` is their init process, `doorway`
+forwards connections from the host, and `way_out` gives pods outbound access.
 """

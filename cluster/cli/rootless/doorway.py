@@ -41,7 +41,7 @@ Rules = dict[Frontend, Rule]
 
 
 def to_servers(urls: Iterable[str]) -> Rules:
-    """Each at the address that it has inside."""
+    """Return rules that forward each API server address to the same address in the namespaces."""
     found = [urlsplit(url) for url in urls]
     return {
         Frontend(at.hostname or "", at.port or 443, "TCP"): Rule(
@@ -52,7 +52,7 @@ def to_servers(urls: Iterable[str]) -> Rules:
 
 
 def to_node_ports(services: Iterable[Any], nodes: Sequence[str]) -> Rules:
-    """At every address of the machine; `nodes`: their addresses."""
+    """Return rules that forward node ports on all host addresses to the addresses in `nodes`."""
     return {
         Frontend("0.0.0.0", port["nodePort"], "TCP"): Rule(
             f"{service['metadata']['namespace']}/{service['metadata']['name']}",
@@ -65,7 +65,9 @@ def to_node_ports(services: Iterable[Any], nodes: Sequence[str]) -> Rules:
 
 
 def to_load_balancers(services: Iterable[Any]) -> Rules:
-    """Those of their addresses that an ordinary user can have: loopback ones, as inside."""
+    """Return rules for load balancers on loopback addresses, the only ones a non-root user can
+    bind.
+    """
     return {
         Frontend(entry["ip"], port["port"], "TCP"): Rule(
             f"{service['metadata']['namespace']}/{service['metadata']['name']}",
@@ -96,9 +98,10 @@ def node_addresses(nodes: Iterable[Any]) -> dict[str, str]:
 
 
 def take(address: str) -> socket.socket | None:
-    """Nobody listens there, and nobody else can: so other clusters see that it is in use.
+    """Bind an address without listening, so that other clusters see that it is in use.
 
-    None for now: connections of an earlier cluster are remembered there for a minute.
+    Returns None if it cannot be bound yet: connections of an earlier cluster stay in TIME_WAIT for
+    a minute.
     """
     host, _, port = address.rpartition(":")
     taken = socket.socket()
@@ -113,12 +116,12 @@ def take(address: str) -> socket.socket | None:
 
 
 def _first_server(cluster: ClusterSpec) -> str:
-    """Which kubeconfigs have that were written when there was no other."""
+    """Return the first API server's URL, which kubeconfigs from single-server clusters contain."""
     return f"https://{api_address(cluster.network)}:{cluster.api_port}"
 
 
 async def run(folder: Path) -> None:
-    """Returns when the namespaces are gone."""
+    """Forward connections until the cluster's namespaces are gone."""
     found = namespaces.recorded(folder)
     if found is None:
         return

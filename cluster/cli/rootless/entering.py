@@ -1,4 +1,4 @@
-"""Commands of an ordinary user go on inside the namespaces of the cluster that they are about."""
+"""Re-executes a non-root user's commands inside the namespaces of the target cluster."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ _DOORWAY_S = 60.0
 
 
 def is_for_this_user() -> bool:
-    """Whether somebody without root's rights runs this, outside."""
+    """Return whether the command runs as a non-root user, outside a cluster's namespaces."""
     return os.geteuid() != 0 and INSIDE not in os.environ
 
 
 def enter(name: str) -> None:
-    """Does not return if the cluster runs in namespaces: this command goes on there."""
+    """Re-execute this command in the cluster's namespaces. Returns only if there are none."""
     if not is_for_this_user():
         return
     if (found := namespaces.recorded(clusters.folder(name))) is not None:
@@ -38,7 +38,7 @@ def enter(name: str) -> None:
 
 
 def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
-    """Run this command in new namespaces, and connect them. Returns its exit code."""
+    """Run this command in new namespaces, connect them to the host and return its exit code."""
     missing, ways = _without_programs(), []
     try:
         ways.append(way_out.open_for(made))
@@ -68,9 +68,9 @@ def _without_programs() -> list[str]:
 
 
 def _open_doorway(folder: Path, ends_with_it: Sequence[int]) -> None:
-    """Returns once this machine reaches the API server. Raises CommandError.
+    """Start the port forwarder and wait until the API server is reachable from the host.
 
-    `ends_with_it`: processes.
+    `ends_with_it` are the IDs of processes to stop when the forwarder exits. Raises CommandError.
     """
     subprocess.Popen(
         [*_DOORWAY, str(folder), *map(str, ends_with_it)],

@@ -1,6 +1,6 @@
-"""The first process of a cluster's namespaces: while it lives they do, and it ends after the rest.
+"""The init process of a cluster's namespaces. It keeps them alive and is the last to exit.
 
-Run as a file, without the site's packages: it stays for as long as the cluster.
+It runs as a script without site packages, because it lives as long as the cluster.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ import struct
 import time
 
 ALONE_S = 10.0
-"""End after this time without another process in the namespaces."""
+"""Exit after being the only process in the namespaces for this long."""
 _SET_FLAGS, _UP = 0x8914, 1
 
 
 def main() -> None:
     _set_up_loopback()
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # orphans that end leave no zombies
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # Reap orphans automatically.
     print("ready", flush=True)
     os.dup2(os.open(os.devnull, os.O_RDWR), 1)
     last_s = time.monotonic()

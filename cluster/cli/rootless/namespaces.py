@@ -1,4 +1,4 @@
-"""User, network, mount and process namespaces of one cluster, made and entered by util-linux."""
+"""A cluster's user, network, mount and PID namespaces, created and entered with util-linux."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.records import Process
 
 RECORD = "namespaces.json"
-"""In the cluster's folder."""
+"""File in the cluster directory that identifies the namespaces."""
 INSIDE = "RAYKUBE_NAMESPACES"
-"""In the environment of a command that runs inside: what to record."""
+"""Environment variable set inside the namespaces. Its value is the content for `RECORD`."""
 _KINDS = ("--user", "--net", "--mount", "--pid")
 MAKE = ["unshare", *_KINDS, "--ipc", "--mount-proc", "--map-root-user", "--fork", "--kill-child"]
 HINT = "on Ubuntu: sysctl kernel.apparmor_restrict_unprivileged_userns=0"
@@ -25,12 +25,12 @@ _TIMEOUT_S = 60.0
 
 
 class NoNamespaces(Exception):
-    """This machine gives ordinary users none; the message says why, and what would help."""
+    """This host does not allow unprivileged namespaces. The message gives the cause and a fix."""
 
 
 @dataclass(frozen=True)
 class Namespaces:
-    """Named by their first process, as the machine counts it."""
+    """A set of namespaces, identified by the host PID of their init process."""
 
     pid: int
     start_ticks: int
@@ -40,11 +40,11 @@ class Namespaces:
 
     @property
     def network_command(self) -> list[str]:
-        """What enters the network and nothing else: a process there keeps nothing alive."""
+        """The command prefix that enters only the network, so that it does not keep init alive."""
         return ["nsenter", f"--target={self.pid}", "--user", "--net", "--preserve-credentials"]
 
     def command(self, words: Sequence[str]) -> list[str]:
-        """These words as a command that runs inside, in the folder that this process is in."""
+        """Wrap a command so that it runs in the namespaces, in the current working directory."""
         enter = [*self.network_command, "--mount", "--pid", "--ipc"]
         return [*enter, "sh", "-c", 'cd "$1"; shift; exec "$@"', "sh", os.getcwd(), *words]
 
@@ -53,7 +53,7 @@ class Namespaces:
 
 
 def make() -> Namespaces:
-    """Raises NoNamespaces. With `newuidmap` installed there are other users inside, too."""
+    """Create the namespaces, mapping further users if `newuidmap` exists. Raises NoNamespaces."""
     ranges = [["--map-auto"]] if shutil.which("newuidmap") else []
     said = ""
     for more in [*ranges, []]:
@@ -86,7 +86,7 @@ def _make(command: Sequence[str]) -> tuple[Namespaces | None, str]:
 
 
 def recorded(folder: Path) -> Namespaces | None:
-    """Those that the cluster in this folder runs in."""
+    """Return the live namespaces of the cluster in this directory, or None."""
     try:
         found = Namespaces(**json.loads((folder / RECORD).read_text()))
     except FileNotFoundError:
@@ -95,6 +95,6 @@ def recorded(folder: Path) -> Namespaces | None:
 
 
 def record(folder: str, environment: Mapping[str, str]) -> None:
-    """Called inside; does nothing elsewhere."""
+    """Record the current namespaces in the cluster directory. Does nothing outside of them."""
     if text := environment.get(INSIDE):
         Path(folder, RECORD).write_text(text, encoding="utf-8")

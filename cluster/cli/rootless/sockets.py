@@ -1,7 +1,7 @@
-"""Connections into a cluster's namespaces, for a process that stays outside.
+"""Connections into a cluster's namespaces from a process that stays outside.
 
-A socket belongs to the network in which it was made. So a helper makes them inside and hands them
-over, and who gets one may connect it from anywhere.
+A socket belongs to the network namespace in which it was created. A helper process therefore
+creates sockets inside and passes them out, and the receiver can connect them from any namespace.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ with socket.socket(fileno=0) as asking:
 
 
 class InsideNetwork(SystemNetwork):
-    """Listens on this machine, and connects inside."""
+    """A network that listens on the host and connects inside the namespaces."""
 
     def __init__(self, namespaces: Namespaces) -> None:
         self._asking, theirs = socket.socketpair()
@@ -43,7 +43,7 @@ class InsideNetwork(SystemNetwork):
         tls: ssl.SSLContext | None = None,
         reuse_port: bool = False,
     ) -> Listener:
-        """Never shared: another cluster may want the same port, and must hear that it is taken."""
+        """Listen without port sharing, so that another cluster sees that the port is in use."""
         return await super().listen(host, port, factory, tls=tls)
 
     async def connect(
@@ -76,7 +76,7 @@ class InsideNetwork(SystemNetwork):
         return transport
 
     def _make(self, kind: socket.SocketKind) -> socket.socket:
-        """The helper answers at once, or is gone."""
+        """Get a socket from the helper. Blocking is safe: it responds at once or has exited."""
         self._asking.send(bytes([kind]))
         data, descriptors, _, _ = socket.recv_fds(self._asking, 1, 1)
         if not data:

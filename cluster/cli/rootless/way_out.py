@@ -1,4 +1,4 @@
-"""From a cluster's namespaces to the world: by `pasta` (Debian's passt) or `slirp4netns`."""
+"""Outbound connectivity for a cluster's namespaces, using `pasta` (passt) or `slirp4netns`."""
 
 from __future__ import annotations
 
@@ -15,11 +15,14 @@ _FAILS_WITHIN_S = 1.0
 
 
 class NoWayOut(Exception):
-    """The message says what is missing."""
+    """Outbound connectivity is unavailable. The message names what is missing."""
 
 
 def open_for(namespaces: Namespaces) -> subprocess.Popen[bytes]:
-    """A process that outlives them: end it. Raises NoWayOut."""
+    """Start the network process. Raises NoWayOut.
+
+    The process outlives the namespaces, so the caller must stop it.
+    """
     target = str(namespaces.pid)
     if shutil.which("pasta"):
         return _started([*_PASTA, target])
