@@ -131,7 +131,7 @@ def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]
             continue
         call = callers.get(write.value)
         if call is None:
-            yield f"revision {write.revision}: nobody wrote {write.value}"
+            yield f"revision {write.revision}: no client wrote {write.value}"
         elif call.outcome in ("refused", "failed"):
             yield f"revision {write.revision} is of {call}, which was {call.outcome}"
         if write.value in seen:
@@ -216,4 +216,4 @@ def _followed(watched: Watched, truth: Truth) -> Iterator[str]:
     if missed:
         yield f"{len(missed)} events missed, first {missed[0]}"
     if invented:
-        yield f"{len(invented)} events that never were, first {invented[0]}"
+        yield f"{len(invented)} spurious events, first {invented[0]}"

@@ -128,7 +128,7 @@ def _locked() -> Iterator[None]:
     try:
         home().mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        hint = "set RAYKUBE_HOME to a folder that can be written"
+        hint = "set RAYKUBE_HOME to a writable directory"
         raise CommandError(f"{home()}: {error.strerror}", hint=hint) from None
     with files.locked(home()):
         yield
@@ -183,7 +183,7 @@ def check_addresses(cluster: ClusterSpec) -> None:
             continue
         raise CommandError(
             f"the addresses of {cluster.name}, 127.{cluster.network}.0.0/16, are in use",
-            hint="another user's cluster may have them: it has to stop first",
+            hint="another user's cluster may be using them; stop it first",
             code=EXISTS,
         )
 

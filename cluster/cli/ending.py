@@ -128,5 +128,5 @@ def _unreachable(cluster: ClusterSpec, missing: Sequence[Remembered]) -> Command
     names = ", ".join(each.machine.host or each.machine.address for each in missing)
     return CommandError(
         f"{names} cannot be reached: pods and keys of cluster {cluster.name} may still be there",
-        hint="try again once Ray runs there; --force gives up what is there",
+        hint="try again once Ray runs there; --force skips those hosts",
     )

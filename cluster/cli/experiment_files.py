@@ -40,7 +40,7 @@ def find(experiment: str) -> Traversable:
         return Path(experiment)
     known = catalogue()
     if experiment not in known:
-        hint = "`raykube chaos list` shows those that come with raykube"
+        hint = "`raykube chaos list` lists the built-in experiments"
         raise CommandError(f"no file and no experiment {experiment!r}", hint=hint, code=USAGE)
     return known[experiment]
 

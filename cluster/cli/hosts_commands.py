@@ -28,7 +28,7 @@ directory.
 def create(count: int) -> None:
     """Create `count` emulated hosts. Raises CommandError."""
     if _file().exists():
-        raise CommandError("there are hosts already", hint="`raykube hosts delete`", code=EXISTS)
+        raise CommandError("hosts already exist", hint="`raykube hosts delete`", code=EXISTS)
     if os.geteuid() != 0:
         raise CommandError("only root can make network namespaces", hint="use sudo")
     if missing := [name for name in PROGRAMS if not shutil.which(name)]:
@@ -59,7 +59,7 @@ def _load(number: int = 1) -> Hosts:
         raise CommandError("there are no hosts", hint="`raykube hosts create 3`") from None
     if not found.exist:
         _forget(found)
-        text = "the hosts ended when this machine was started anew"
+        text = "the emulated hosts were lost in a reboot"
         raise CommandError(text, hint="`raykube hosts create 3`")
     if number not in found.numbers:
         raise CommandError(f"there is no host {number}", hint="`raykube hosts list`")

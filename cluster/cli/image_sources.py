@@ -32,7 +32,9 @@ async def _from_docker(name: str, file: IO[bytes]) -> None:
                 file.write(piece)
     except EngineError as error:
         if not error.is_unknown_id:
-            hint = "is it running, and may you use it? DOCKER_HOST=unix:///PATH names another one"
+            hint = (
+                "check that Docker runs and that you have access, or set DOCKER_HOST=unix:///PATH"
+            )
             raise CommandError(str(error), hint=hint) from None
         here = await engine.call("GET", "/images/json")
         raise _missing("Docker", name, _tags(here)) from None
@@ -48,7 +50,7 @@ def _docker_socket() -> str:
         if given.startswith("unix://"):
             return given
         hint = "docker save NAME -o image.tar, then raykube image load image.tar"
-        raise CommandError(f"DOCKER_HOST={given} is no socket of this machine", hint=hint)
+        raise CommandError(f"DOCKER_HOST={given} is not a local Unix socket", hint=hint)
     own = os.environ.get("XDG_RUNTIME_DIR", "/run/user/none")
     places = ["/var/run/docker.sock", f"{own}/docker.sock"]
     places.append(os.path.expanduser("~/.docker/run/docker.sock"))
@@ -86,7 +88,7 @@ def _ctr(*arguments: str, output: IO[bytes] | None = None) -> str:
         ["ctr", *arguments], stdout=output or subprocess.PIPE, stderr=subprocess.PIPE, check=False
     )
     if done.returncode:
-        hint = "is it running, and may you use it? CONTAINERD_ADDRESS=/PATH names another one"
+        hint = "check that containerd runs and that you have access, or set CONTAINERD_ADDRESS"
         said = done.stderr.decode(errors="replace").strip()
         raise CommandError(f"containerd: {said}", hint=hint)
     return (done.stdout or b"").decode()
@@ -94,5 +96,7 @@ def _ctr(*arguments: str, output: IO[bytes] | None = None) -> str:
 
 def _missing(where: str, name: str, here: Iterable[str]) -> CommandError:
     found = difflib.get_close_matches(name, sorted(set(here)), 5, 0.4)
-    hint = f"there are: {', '.join(found)}" if found else f"{where} has no image of a like name"
+    hint = (
+        f"there are: {', '.join(found)}" if found else f"{where} has no image with a similar name"
+    )
     return CommandError(f"{where} has no image {name}", hint=hint)

@@ -22,7 +22,7 @@ from cluster.kubelet.node_object import architecture
 def load(name: str, sources: Sequence[str], tag: str) -> None:
     store = _store(name)
     if tag and len(sources) > 1:
-        raise CommandError("--as names the image of one SOURCE", code=USAGE)
+        raise CommandError("--as requires a single SOURCE", code=USAGE)
     for source in sources:
         kind, colon, image = source.partition(":")
         if colon and kind in ("docker", "containerd"):
@@ -33,7 +33,7 @@ def load(name: str, sources: Sequence[str], tag: str) -> None:
         elif os.path.exists(source):
             _load(store, source, source, tag)
         else:
-            hint = f"for an image of Docker: raykube image load docker:{source}"
+            hint = f"for a Docker image: raykube image load docker:{source}"
             raise CommandError(f"there is no file {source}", hint=hint, code=USAGE)
 
 

@@ -145,4 +145,4 @@ def _read(path: Path) -> dict[str, Any]:
     try:
         return read(path)
     except ValueError as error:
-        raise CommandError(str(error), hint="mend it, or use --kubeconfig FILE") from error
+        raise CommandError(str(error), hint="fix the file, or use --kubeconfig FILE") from error

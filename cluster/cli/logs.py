@@ -76,7 +76,7 @@ def _remote(
             if not limits.abandoned.is_set():
                 ray_host.disconnect()
     except ActorError as error:
-        raise CommandError(str(error), hint="its log is on that machine") from error
+        raise CommandError(str(error), hint="the log is stored on that host") from error
 
 
 def lines(path: str, follow: bool, tail: int | None, heartbeat: bool = False) -> Iterator[str]:

@@ -23,7 +23,7 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     if path.exists() and not state.accepts(head := path.read_text(encoding="utf-8")):
         yield (
             f"Ray's head at {head} does not answer. What runs goes on for 60 s, or as long as "
-            "RAY_gcs_rpc_server_reconnect_timeout_s says; nothing that ends is started again.\n"
+            "RAY_gcs_rpc_server_reconnect_timeout_s if set, but are not restarted if they exit.\n"
             "  start the head with its data again (`ray start --head`); else, when Ray runs on all "
             "machines again, `raykube start`"
         )
@@ -40,4 +40,4 @@ def away(picture: Mapping[str, Any]) -> Iterator[str]:
         names = ", ".join(sorted(missing))
         yield f"{machine} has left the Ray cluster, with {names}: `ray start` there brings it back"
         if set(missing.values()) - {"node"}:
-            yield f"  if it is lost: `raykube replace-machine {machine}` uses others"
+            yield f"  if it is lost: `raykube replace-machine {machine}` moves its components"

@@ -85,7 +85,7 @@ def add(**options: Any) -> None:
 def remove(name: str, nodes: tuple[str, ...], everything: bool, force: bool, wait: float) -> None:
     """Remove nodes from a running cluster. Real nodes are drained first; their volumes are kept."""
     if not nodes and not everything:
-        raise click.UsageError("say which NODES, or --all")
+        raise click.UsageError("specify NODES or --all")
     from cluster.cli import clusters, real_nodes
 
     real = [node for node in clusters.load(name).node_names if node in nodes]

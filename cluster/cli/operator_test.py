@@ -55,7 +55,7 @@ def _plan(text: str, test: OperatorTest) -> Plan:
     try:
         return planning.parse(text, test.steps)
     except ValueError as error:
-        hint = "a run without --plan names those that are tried"
+        hint = "a run without --plan prints the plan names"
         raise CommandError(str(error), hint=hint, code=USAGE) from None
 
 

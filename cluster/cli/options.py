@@ -88,7 +88,7 @@ class Seconds(click.ParamType):  # type: ignore[type-arg,unused-ignore]
             return float(value)
         match = re.fullmatch(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+(?:\.\d+)?)s?)?", value)
         if not value or not match:
-            self.fail(f"{value!r} is no duration (60s, 2m, 1h30m)", param, ctx)
+            self.fail(f"{value!r} is not a duration (60s, 2m, 1h30m)", param, ctx)
         hours, minutes, seconds = match.groups(default="0")
         return 3600.0 * int(hours) + 60.0 * int(minutes) + float(seconds)
 
@@ -146,7 +146,7 @@ class PerSecond(click.ParamType):  # type: ignore[type-arg,unused-ignore]
             return float(value)
         match = re.fullmatch(r"(\d+(?:\.\d+)?)(?:/s)?", value)
         if not match:
-            self.fail(f"{value!r} is no rate (20/s, 0.5/s)", param, ctx)
+            self.fail(f"{value!r} is not a rate (20/s, 0.5/s)", param, ctx)
         return float(match[1])
 
 
@@ -155,7 +155,7 @@ def _in_a_folder(_context: click.Context, _option: click.Parameter, file: str | 
     if not file or os.path.exists(file):  # click has already checked an existing file.
         return file
     if not os.access(folder := os.path.dirname(file) or ".", os.W_OK | os.X_OK):
-        raise click.BadParameter(f"{folder} is no folder that you may write to")
+        raise click.BadParameter(f"{folder} is not a writable directory")
     return file
 
 

@@ -13,7 +13,7 @@ from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
 from cluster.machinery import ip_families
 
-_HINT = "leave out --pod-network: pods then have loopback addresses of the machine"
+_HINT = "omit --pod-network to give pods loopback addresses of the host"
 _CHECK = "cluster.kubelet.network.availability:why_not"
 _CHECK_IPV6 = f"{_CHECK}_ipv6"
 
@@ -27,7 +27,7 @@ def wanted(option: str, runtime: str) -> bool:
     if option == "host" or (option == "auto" and runtime != "process"):
         return False
     if option == "own" and runtime == "docker":
-        raise CommandError("pods in Docker share the network of the machine", code=USAGE)
+        raise CommandError("pods in Docker share the host's network", code=USAGE)
     reason = availability.why_not()
     if reason and option == "own":
         raise CommandError(reason, hint=_HINT, code=USAGE)
@@ -61,5 +61,5 @@ def _check_ipv6(machines: Sequence[Machine]) -> None:
 
     for machine in machines:
         if reason := ray_host.ask(machine, _CHECK_IPV6):
-            hint = "a cluster without IPv6 ranges needs it not"
+            hint = "only clusters with IPv6 ranges need this"
             raise CommandError(f"{machine.address}: {reason}", hint=hint, code=USAGE)

@@ -13,7 +13,7 @@ from cluster.compose import ClusterSpec
 from cluster.proxy import modes
 
 USERSPACE, NFTABLES = "userspace", "nftables"
-_HINT = "leave out --proxy-mode: it is then chosen by what the nodes have"
+_HINT = "omit --proxy-mode to select a mode that the nodes support"
 
 
 def wanted(option: str, runtime: str, *, pod_networks: bool) -> str:

@@ -37,7 +37,7 @@ def _why_not(pods: str, services: str, nodes: int, *, pod_networks: bool) -> str
     if not (pods and services) or families != ip_families.of_list(services):
         return f"{_PODS} and {_SERVICES} go together, with the same IP families in the same order"
     if families[0] == IPV6:
-        return "the parts of a cluster speak IPv4 with one another: its first ranges are of IPv4"
+        return "cluster components communicate over IPv4, so the first ranges must be IPv4"
     if families not in ([IPV4], [IPV4, IPV6]):
         return f"{_PODS} {pods}: one range of each IP family"
     if not pod_networks:

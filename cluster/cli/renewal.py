@@ -43,7 +43,7 @@ def renew(name: str, within_days: int, everything: bool, quiet: bool) -> None:
     limit = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=within_days)
     due = [each for each in found(cluster) if everything or each.ends <= limit]
     if not due:
-        progress.say(f"No certificate ends within {within_days} days.")
+        progress.say(f"No certificate expires within {within_days} days.")
         return
     authority = authority_of(cluster)
     with progress.step(f"Renewing {len(due)} certificates"):
@@ -106,10 +106,8 @@ def authority_of(cluster: ClusterSpec) -> Authority:
     try:
         parts = [Path(cluster.path("pki", part)).read_bytes() for part in ("ca.crt", "ca.key")]
     except FileNotFoundError as error:
-        hint = "run this on the machine of a controller manager"
-        raise CommandError(
-            f"the authority's key is not here: {error.filename}", hint=hint
-        ) from None
+        hint = "run this on the host of a controller manager"
+        raise CommandError(f"the CA key is not on this host: {error.filename}", hint=hint) from None
     return Authority(KeyPair(*parts))
 
 

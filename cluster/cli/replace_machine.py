@@ -32,12 +32,12 @@ def run(name: str, machine: str, wait: float) -> None:
     cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
     lost = Lost.of(cluster, machine)
     if not lost.names:
-        hint = "`raykube status` names machines that are away, and what they had"
+        hint = "`raykube status` lists unavailable hosts and their components"
         raise CommandError(f"no part of cluster {name} was on {machine}, or it is back", hint=hint)
     for member in lost.members:
         store_replace.replace_member(name, member, wait)
     if lost.others:
-        with files.locked(cluster.folder), progress.step("Choosing machines for the others"):
+        with files.locked(cluster.folder), progress.step("Choosing hosts for the other components"):
             # Reload the spec, which now has the members' new hosts.
             _move(clusters.load(name), lost)
         start.refresh_kubeconfig(cluster)  # It may need to point to another API server.

@@ -137,7 +137,7 @@ def _add_fleet(cluster: compose.ClusterSpec) -> str:
         control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})
     except (ActorError, ValueError) as error:
         hint = f"see `raykube status --name {cluster.name}`"
-        raise CommandError(f"nothing simulates nodes yet: {error}", hint=hint) from error
+        raise CommandError(f"failed to start a node simulator: {error}", hint=hint) from error
     actors = Path(cluster.path("actors"))
     names = actors.read_text(encoding="utf-8").split("\n")
     if spec.name not in names:

@@ -129,7 +129,9 @@ def _namespaces() -> namespaces.Namespaces:
     try:
         return namespaces.make()
     except namespaces.NoNamespaces as error:
-        raise CommandError(str(error), hint="the cluster was made in such") from None
+        raise CommandError(
+            str(error), hint="the cluster was created in namespaces and needs them"
+        ) from None
 
 
 def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:

@@ -114,7 +114,7 @@ def _launch(
 
     if ray_host.is_running(cluster.name):
         raise CommandError(
-            f"the Ray cluster at {address} runs a raykube cluster named {cluster.name} already",
+            f"the Ray cluster at {address} already runs a raykube cluster named {cluster.name}",
             hint="choose another --name",
             code=EXISTS,
         )
@@ -205,7 +205,7 @@ def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progr
                 raise CommandError(
                     f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
                     hint="try again with a longer --wait, or with --retain: "
-                    "then `raykube logs COMPONENT` tells more",
+                    "then see `raykube logs COMPONENT`",
                     code=NOT_READY,
                 )
             progress.detail(f"{len(expected) - len(missing)} of {len(expected)}")

@@ -37,7 +37,7 @@ def run(name: str, output: str) -> None:
         rows = (_row(component, entry) for component, entry in sorted(picture.items()))
         click.echo(lines([COLUMNS, *rows]))
     if found is state.State.STOPPED:
-        hint = f"`raykube start --name {name}` brings it back as it was"
+        hint = f"`raykube start --name {name}` restarts it with its data"
         raise CommandError(f"cluster {name} is stopped", hint=hint, code=STOPPED)
     if output != "json":
         click.echo(f"Reported by the supervisor {age_s:.0f} s ago.", err=True)

@@ -13,4 +13,4 @@ def run(name: str, everything: bool, force: bool, quiet: bool) -> None:
         cluster = clusters.load(each)
         with progress.step(f"Stopping cluster {each}"):
             ending.end(cluster, leaving.halt_pods, leaving.halt_pods, force=force)
-    progress.say("Everything is kept: `raykube start` goes on from here.")
+    progress.say("All data is kept. Run `raykube start` to resume.")

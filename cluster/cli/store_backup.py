@@ -129,7 +129,9 @@ def _member(text: str) -> tuple[str, str]:
     name, _, address = text.partition("=")
     host, _, port = address.rpartition(":")
     if not (name and host and port.isdecimal()) or "/" in name:
-        raise CommandError(f"{text!r} is no member", hint="give NAME=HOST:PORT", code=USAGE)
+        raise CommandError(
+            f"{text!r} is not a valid member", hint="give NAME=HOST:PORT", code=USAGE
+        )
     return name, address
 
 
@@ -143,4 +145,4 @@ def _reported(file: str) -> Iterator[None]:
         hint = "give a larger --service-cluster-ip-range"
         raise CommandError(str(error), hint=hint, code=USAGE) from error
     except FolderInUse as error:
-        raise CommandError(str(error), hint="restore into a new folder", code=EXISTS) from error
+        raise CommandError(str(error), hint="restore into a new directory", code=EXISTS) from error

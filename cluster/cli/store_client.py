@@ -23,9 +23,9 @@ def run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]
     try:
         return asyncio.run(_run(cluster, work))
     except UnknownOutcome as error:
-        raise CommandError(f"whether it was done is not known: {error}", hint=hint) from error
+        raise CommandError(f"the outcome of the request is unknown: {error}", hint=hint) from error
     except StoreError as error:
-        raise CommandError(f"the store refuses: {error}", hint=hint) from error
+        raise CommandError(f"the store rejected the request: {error}", hint=hint) from error
 
 
 async def _run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:

@@ -54,7 +54,7 @@ def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
         finally:
             ray_host.disconnect()
     except ActorError as error:
-        raise CommandError(str(error), hint="`raykube status` says more") from error
+        raise CommandError(str(error), hint="see `raykube status`") from error
 
 
 def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSpec:

@@ -59,7 +59,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
     moved = None
     if store_moving.is_away(cluster, member):
         store_client.run(cluster, _check_majority)
-        with progress.step(f"Looking for another machine for {member}"):
+        with progress.step(f"Choosing another host for {member}"):
             moved = store_moving.move(cluster, member)
         places = store_access.places(cluster.folder)
         progress.say(f"   its address is now {places[member].peer}")
@@ -92,7 +92,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
     if replaced:
         click.echo(f"{member} is in sync again and votes")
         for kept in _set_aside(cluster, member):
-            click.echo(f"what it held before is kept in {kept}: remove it when you like")
+            click.echo(f"its old data is kept in {kept} and can be deleted")
     else:
         said = discovery.read(cluster.folder).get(member, {}).get("detail", "")
         click.echo(f"{member} is healthy ({said or 'it answers'}): there is nothing to replace")
@@ -178,7 +178,7 @@ class Replacement:
         if found is None:
             with self.progress.step(f"Adding {self.name} again as a learner"):
                 found = await self._add()
-        with self.progress.step(f"Starting {self.name} with an empty folder"):
+        with self.progress.step(f"Starting {self.name} with an empty directory"):
             cluster = f"{(await self._members()).cluster_id:x}"
             self.configure({"identity": {"cluster": cluster, "member": f"{found.id:x}"}})
         return found
@@ -204,7 +204,7 @@ class Replacement:
                 raise CommandError("another member is a learner", hint=hint) from error
             except UnhealthyCluster as error:
                 if time.monotonic() > deadline_s:
-                    hint = "start the others, then repeat the command: it goes on from here"
+                    hint = "start the others, then repeat the command to resume"
                     raise CommandError(f"nothing can be added now: {error}", hint=hint) from error
                 await self._pause()
             else:
@@ -216,7 +216,7 @@ class Replacement:
         """
         if not found.name:
             return False
-        with self.progress.step(f"Asking {self.name} how it is"):
+        with self.progress.step(f"Checking the health of {self.name}"):
             deadline_s = time.monotonic() + self.silent_s
             while not self._answers(await self._status(), found):
                 if self.is_broken() or time.monotonic() > deadline_s:
@@ -253,8 +253,8 @@ class Replacement:
                     return
             await self._pause()
         raise CommandError(
-            f"{self.name} is not in sync after {self.wait_s:.0f} s ({refusal or 'no answer'})",
-            hint=f"`raykube logs {self.name}` tells more; repeat the command: it goes on from here",
+            f"{self.name} is not in sync after {self.wait_s:.0f} s ({refusal or 'no response'})",
+            hint=f"see `raykube logs {self.name}`; repeat the command to resume",
             code=NOT_READY,
         )
 

@@ -276,7 +276,7 @@ def _groups(given: Sequence[str]) -> list[str]:
     """Validate the controller groups. Raises CommandError."""
     names = [name for group in given for name in _controllers(group).split(",")]
     if len(set(names)) < len(names):
-        raise CommandError("a controller runs in one group only", code=USAGE)
+        raise CommandError("a controller can be in only one group", code=USAGE)
     if len(given) > compose.MAX_GROUPS:
         raise CommandError(f"at most {compose.MAX_GROUPS} groups of controllers", code=USAGE)
     return list(given)

@@ -54,7 +54,7 @@ def check_installation(cluster: compose.ClusterSpec) -> None:
     if there and there != here:
         raise CommandError(
             f"cluster {cluster.name} runs what is installed in {os.path.dirname(there)}, "
-            f"and this command is of {os.path.dirname(here)}",
+            f"but this command is installed in {os.path.dirname(here)}",
             hint="install the new version there, or: `raykube stop`, then `raykube start`",
         )
 

@@ -70,9 +70,7 @@ class Miss:
         steps = f"step {self.first}"
         if self.last != self.first:
             steps = f"steps {self.first} to {self.last}"
-        return (
-            f"the operator misses the events of {steps}, and then sees only what has become of it"
-        )
+        return f"the operator misses the events of {steps}, and then sees only the resulting state"
 
 
 Plan = Stop | Old | Miss

@@ -236,6 +236,4 @@ class _Run:
                 said = (done.stderr or done.stdout).strip()[-500:]
                 self._problems.append(f"check {check.name} failed: {said}")
         if len(self._operator.ended) > ENDS:
-            self._problems.append(
-                f"the operator ended by itself again and again: {self._operator.ended}"
-            )
+            self._problems.append(f"the operator exited repeatedly: {self._operator.ended}")

@@ -70,7 +70,9 @@ class _DevProcess:
         assert self._process.stdout is not None
         answer = self._process.stdout.readline()
         if not answer:
-            raise RuntimeError(f"the cluster ended:\n{self._log.read_text(errors='replace')}")
+            raise RuntimeError(
+                f"the cluster's process exited:\n{self._log.read_text(errors='replace')}"
+            )
         result = json.loads(answer)
         if result and isinstance(result, str):
             raise ValueError(result)

@@ -84,6 +84,6 @@ def _open_doorway(folder: Path, ends_with_it: Sequence[int]) -> None:
     deadline_s = time.monotonic() + _DOORWAY_S
     while not state.accepts(at.netloc):
         if time.monotonic() > deadline_s:
-            text = f"this machine does not reach the cluster's API server at {at.netloc}"
+            text = f"this host cannot reach the cluster's API server at {at.netloc}"
             raise CommandError(text, hint="raykube logs doorway", code=NOT_READY)
         time.sleep(0.1)

@@ -22,6 +22,6 @@ def test_stop_says_when_no_experiment_is_running() -> None:
 def test_a_report_needs_a_writable_file_or_a_writable_folder(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(os, "access", lambda path, _mode: path != str(tmp_path))
     words = ["chaos", "compare", "one", "other", "--report", str(tmp_path / "page.html")]
-    assert "no folder that you may write to" in CliRunner().invoke(cli, words).output
+    assert "not a writable directory" in CliRunner().invoke(cli, words).output
     (tmp_path / "page.html").touch()
     assert isinstance(CliRunner().invoke(cli, words).exception, CommandError)  # no such runs

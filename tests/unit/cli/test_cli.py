@@ -217,7 +217,7 @@ def test_durations_have_hours_minutes_and_seconds(text, expected):
 def test_a_bad_duration_is_a_usage_error():
     done = raykube("up", "--wait", "soon")
     assert done.returncode == USAGE
-    assert "is no duration" in done.stderr
+    assert "is not a duration" in done.stderr
     assert not os.path.exists(os.environ["RAYKUBE_HOME"])
 
 

@@ -32,8 +32,8 @@ def test_ranges_of_both_families_are_taken_as_they_are() -> None:
     [
         (PODS, "", "go together"),
         (PODS, "10.96.0.0/16", "go together"),
-        ("fd00:1::/112", "fd00:2::/112", "speak IPv4 with one another"),
-        ("fd00:1::/112,10.1.0.0/16", "fd00:2::/112,10.2.0.0/16", "speak IPv4 with one another"),
+        ("fd00:1::/112", "fd00:2::/112", "communicate over IPv4"),
+        ("fd00:1::/112,10.1.0.0/16", "fd00:2::/112,10.2.0.0/16", "communicate over IPv4"),
         ("10.1.0.0/16,10.2.0.0/16", "10.3.0.0/16,10.4.0.0/16", "one range of each IP family"),
         ("10.1.0.0/22", "10.2.0.0/16", "has room for 3 nodes, not for 4"),
         ("10.1.0.0/16,fd00::/119", SERVICES, "has room for 1 nodes"),
