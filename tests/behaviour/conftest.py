@@ -1,4 +1,4 @@
-"""Makes `node_cluster` importable: with importmode=importlib a test folder is no package."""
+"""Makes `node_cluster` importable: with importmode=importlib a test directory is not a package."""
 
 from __future__ import annotations
 

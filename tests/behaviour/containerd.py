@@ -1,4 +1,4 @@
-"""A containerd of the test's own: its root, state and socket are in one folder of its own."""
+"""A private containerd for tests, with its root, state and socket in one directory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cluster.kubelet.runtimes.host_mounts import mounts
 
 IMAGE, PAUSE = "raykube.test/busybox:1", "raykube.test/pause:1"
 ANY = "docker.io/library/any:latest"
-"""The same as IMAGE: the image `any` of pods that run over every runtime."""
+"""An alias of IMAGE: the image `any`, for pods that run on every runtime."""
 _MISSING = image_archives.needs("containerd", "ctr", "runc")
 WHY_NOT = "needs root" if os.geteuid() != 0 else _MISSING
 needs_containerd = pytest.mark.skipif(bool(WHY_NOT), reason=f"containerd: {WHY_NOT}")
@@ -86,7 +86,7 @@ class Containerd:
             archive.unlink()
 
     def start(self) -> None:
-        """Also again after `kill`."""
+        """Start containerd, or restart it after `kill`."""
         command = [*self._prefix, "containerd", "-c", str(self.folder / "config.toml")]
         with open(self.folder / "log", "ab") as log:
             self._process = subprocess.Popen(
@@ -98,7 +98,7 @@ class Containerd:
             time.sleep(limit.pause_s("containerd answers", ""))
 
     def kill(self) -> None:
-        """As a crash of containerd: what runs in it goes on."""
+        """Simulate a crash of containerd. Its containers keep running."""
         self._process.kill()
         self._process.wait(seconds())
 
@@ -111,11 +111,11 @@ class Containerd:
         return subprocess.run(command, capture_output=True, text=True, timeout=seconds(120))
 
     def running(self) -> set[str]:
-        """Ids, of sandboxes too."""
+        """Return the IDs of running containers and sandboxes."""
         return set(self._ctr("-n", "k8s.io", "tasks", "ls", "-q").stdout.split())
 
     def pid_of(self, task: str) -> int:
-        """Of the first process of a container or sandbox that runs."""
+        """Return the PID of the first process of a running container or sandbox."""
         lines = self._ctr("-n", "k8s.io", "tasks", "ls").stdout.splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(task))
 
@@ -134,7 +134,7 @@ class Containerd:
 
 
 def shims(folder: Path) -> Iterator[int]:
-    """Processes that the containerd in a folder has started and that outlive it."""
+    """Yield the shims of the containerd in this directory. They outlive the daemon."""
     marker = f"{folder}/".encode()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):

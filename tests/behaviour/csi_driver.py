@@ -1,8 +1,8 @@
-"""A CSI driver for tests, run as `python csi_driver.py FOLDER`: a process of its own.
+"""A CSI driver for tests, run as its own process: `python csi_driver.py DIR`.
 
-Volumes are folders in FOLDER/volumes, bound where they are asked for; FOLDER/csi.sock serves CSI,
-FOLDER/reg.sock the registration. FOLDER/calls has a line for each call; a file FOLDER/fail-METHOD
-makes that call fail with the gRPC code in it.
+Volumes are directories in DIR/volumes, bind-mounted on request. DIR/csi.sock serves CSI and
+DIR/reg.sock serves registration. DIR/calls has a line for each call. A file DIR/fail-METHOD makes
+that call fail with the gRPC code that it contains.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A small device plugin, on a thread of the test. Its devices are folders of the machine."""
+"""A small device plugin that runs on a test thread. Its devices are host directories."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.kubelet.devices import pod_resources_pb2 as lister
 
 
 def pod_resources(node: Path) -> dict[str, Any]:
-    """What monitoring programs are told, by pod and container."""
+    """Return what the pod resources API reports, by pod and container."""
     with grpc.insecure_channel(f"unix://{node / 'pod-resources/kubelet.sock'}") as channel:
         call = channel.unary_unary(
             "/v1.PodResourcesLister/List",
@@ -29,7 +29,7 @@ def pod_resources(node: Path) -> dict[str, Any]:
 
 class DevicePlugin:
     def __init__(self, node: Path, resource: str, devices: dict[str, str]) -> None:
-        """`node`: its folder. `devices`: by id, their health."""
+        """`node` is the node's directory, and `devices` maps device IDs to their health."""
         self.resource, self._folder = resource, node / "device-plugins"
         self.calls: list[tuple[str, list[str]]] = []
         self._news: queue.Queue[dict[str, str]] = queue.Queue()
@@ -93,7 +93,7 @@ class DevicePlugin:
             yield pb.ListAndWatchResponse(devices=devices)
 
     def _prefer(self, request: Any, _context: Any) -> Any:
-        """The last ones."""
+        """Prefer the devices with the highest IDs."""
         wanted = request.container_requests[0]
         chosen = sorted(wanted.available_deviceIDs)[-wanted.allocation_size :]
         answer = pb.ContainerPreferredAllocationResponse(deviceIDs=chosen)

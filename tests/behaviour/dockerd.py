@@ -1,4 +1,4 @@
-"""A Docker daemon of the test's own: its root, sockets and containerd are in one folder."""
+"""A private Docker daemon for tests, with its root, sockets and containerd in one directory."""
 
 from __future__ import annotations
 
@@ -61,14 +61,14 @@ class Dockerd:
         return subprocess.run(command, capture_output=True, text=True, timeout=seconds(120))
 
     def running(self) -> set[str]:
-        """Ids, of what holds namespaces too."""
+        """Return the IDs of running containers, including sandboxes."""
         return set(self._docker("ps", "-q", "--no-trunc").stdout.split())
 
     def pid_of(self, container: str) -> int:
         return int(self._docker("inspect", "-f", "{{.State.Pid}}", container).stdout)
 
     def remove(self, container: str) -> None:
-        """Behind the back of whoever made it."""
+        """Remove a container without its creator's knowledge."""
         self._docker("rm", "-f", container)
 
     def close(self) -> None:

@@ -31,11 +31,11 @@ class DraDriver:
         name: str = DRIVER,
         version: str = "v1",
     ) -> None:
-        """`node`: its folder. `devices(claim)`: by request, the device that it was given."""
+        """`node` is the node's directory. `devices(claim)` returns the device of each request."""
         self.name, self._version, self._devices = name, version, devices
         self._node, self._specs = node, specs
         self.prepared: dict[str, str] = {}
-        """By uid, the names of claims."""
+        """Claim names by UID."""
         self.calls: list[str] = []
         self.failing: set[str] = set()
         self.health: queue.Queue[Any] = queue.Queue()
@@ -84,7 +84,7 @@ class DraDriver:
             socket.unlink(missing_ok=True)
 
     def _info(self, _request: Any, _context: Any) -> Any:
-        """Its endpoint as drivers in pods know it."""
+        """Report the endpoint at the path that a driver in a pod would use."""
         endpoint = f"/var/lib/kubelet/plugins/{self.name}/dra.sock"
         services = [f"{self._version}.DRAPlugin"]
         return reg.PluginInfo(
@@ -136,7 +136,9 @@ class DraDriver:
             context.abort(grpc.StatusCode.INTERNAL, "injected")
 
     def _watch(self, _request: Any, context: Any) -> Iterator[Any]:
-        """Ends with the connection: a thread that waits for ever would keep the tests running."""
+        """Stream health until the connection closes. A blocked thread would keep pytest from
+        exiting.
+        """
         while context.is_active():
             try:
                 told = self.health.get(timeout=0.1)
@@ -172,7 +174,7 @@ def claim(name: str) -> dict[str, Any]:
 
 
 def allocate(cluster: Cluster, name: str, *pods: str) -> str:
-    """As the scheduler does. Returns the claim's uid."""
+    """Allocate a claim as the scheduler would, and return its UID."""
     uids = {each: cluster.get("pod", each)["metadata"]["uid"] for each in pods}
     results = [
         {"request": request, "driver": DRIVER, "pool": "pool", "device": f"{name}-{number}"}

@@ -1,7 +1,7 @@
-"""gVisor as a handler of the tests' own container managers.
+"""gVisor as a runtime handler for the tests' containerd and dockerd.
 
-Debian has its program without its shim. The shim of runc runs it too: then each container has a
-kernel of its own, as in Docker. The pods of these tests have the network of the host.
+Debian ships runsc without its shim. The runc shim can run it too, but then each container has its
+own kernel, as in Docker. The pods in these tests use the host network.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ exec {runsc} --network=host "$@"
 
 
 def install(folder: Path) -> Path:
-    """What a container manager runs in place of runc; it fails where gVisor is not installed."""
+    """Install the wrapper that replaces runc. The wrapper fails if gVisor is not installed."""
     path = folder / "runsc"
     path.write_text(SCRIPT.format(runsc=RUNSC or "false"))
     path.chmod(0o755)
@@ -41,7 +41,7 @@ def install(folder: Path) -> Path:
 
 
 def why_not() -> str:
-    """Why nothing can run in gVisor on this machine; "" if it can."""
+    """Return why gVisor cannot run on this host, or "" if it can."""
     if RUNSC is None:
         return "gVisor (runsc) is not installed"
     if os.geteuid() != 0:

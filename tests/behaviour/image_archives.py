@@ -28,7 +28,7 @@ def busybox_files() -> dict[str, bytes]:
 
 
 def layer(files: Mapping[str, bytes], *, applets: bool = False) -> bytes:
-    """An uncompressed tar of the usual folders and these files (all of them executable)."""
+    """Build an uncompressed tar of the standard directories and these files, all executable."""
     output = io.BytesIO()
     with tarfile.open(fileobj=output, mode="w") as tar:
         for name in FOLDERS:
@@ -80,7 +80,7 @@ def busybox(path: Path, *tags: str, **config: Any) -> Path:
 
 
 def needs(*tools: str) -> str:
-    """Why tests that need these programs (and busybox) are skipped here; "" if they are not."""
+    """Return a skip reason if these programs or busybox are missing, or else ""."""
     missing = [tool for tool in tools if shutil.which(tool) is None]
     missing += [] if BUSYBOX else ["busybox"]
     return f"not installed: {', '.join(missing)}" if missing else ""

@@ -15,7 +15,7 @@ from patience import seconds
 ADDRESS, _CLIENT = "10.199.77.2", "10.199.77.1"
 _NAMESPACE, _LINK = "raykube-nfs", "raykube-nfs"
 
-# Its own files below /var/lib/nfs and its own nfsd; only version 4, which needs no other service.
+# Uses a private /var/lib/nfs and nfsd, and only NFSv4, which needs no other service.
 _SCRIPT = """
 set -e
 mount -t tmpfs tmpfs /var/lib/nfs
@@ -32,7 +32,7 @@ exec rpc.mountd -F -N 3
 
 
 def why_not() -> str:
-    """ "" where such a server can run."""
+    """Return why an NFS server cannot run here, or "" if it can."""
     if os.geteuid() != 0:
         return "an NFS server needs root"
     path = f"{os.environ['PATH']}:/usr/sbin:/sbin"
@@ -48,7 +48,7 @@ def why_not() -> str:
 
 
 class NfsServer:
-    """Serves `folder`, for everybody, at ADDRESS from construction to `close`."""
+    """Exports `folder` to all clients at ADDRESS, from construction until `close`."""
 
     def __init__(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="raykube-nfs-share-"))
@@ -70,7 +70,7 @@ class NfsServer:
         assert "serves" in self._process.stdout.readline()
 
     def go_away(self) -> None:
-        """No answer any more, not even a refusal."""
+        """Drop all traffic silently."""
         _run("ip", "-n", _NAMESPACE, "link", "set", "eth0", "down")
 
     def come_back(self) -> None:

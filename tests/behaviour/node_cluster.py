@@ -31,7 +31,7 @@ needs_kubectl = pytest.mark.skipif(KUBECTL is None, reason="kubectl is not insta
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="volumes at their paths need root")
 
 _TABLES = ["raykube-tests", "raykube-tests-policies"]
-"""Of nftables; those of the first node."""
+"""The nftables tables of the first node."""
 DNS_IP, SERVICE_IP = "127.89.0.10", "127.89.0.77"
 
 
@@ -47,8 +47,11 @@ class Cluster:
         proxy_mode: str = "userspace",
         **api_config: Any,
     ) -> None:
-        """`node`: more of the kubelet's config, its runtime for instance. `own_networks`: pods have
-        network namespaces, and the cluster the same addresses below 10 instead of 127."""
+        """Start the cluster.
+
+        `node` is additional kubelet config, such as its runtime. With `own_networks`, pods have
+        network namespaces and the cluster uses 10.x instead of 127.x addresses.
+        """
         self.proxy_mode = proxy_mode
         self._first = "10" if own_networks else "127"
         self.folder, self._api_config, self._node_config = folder, api_config, node or {}
@@ -62,7 +65,7 @@ class Cluster:
         self.data_dir = str(folder / "node")
         self._call(self._start())
         self.kubeconfig = self._write_kubeconfig()
-        metadata = {"name": "default", "namespace": "default"}  # no controller makes it here
+        metadata = {"name": "default", "namespace": "default"}  # No controller creates it here.
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
         account["automountServiceAccountToken"] = False
         self.kubectl("create", "-f", "-", stdin=json.dumps(account))
@@ -111,7 +114,8 @@ class Cluster:
             "pods_cidr": self._place("88.0.0/16"),
             "beside": {"node-1": self._place("88.1.0/24")},
         }
-        first = {"for_machine": self.proxy_mode == "ipvs"}  # who keeps that of the machine
+        # This proxy manages the host-wide state.
+        first = {"for_machine": self.proxy_mode == "ipvs"}
         return {"mode": self.proxy_mode, "table": _TABLES[0], **ranges, **first}
 
     def _place(self, rest: str) -> str:
@@ -132,7 +136,7 @@ class Cluster:
         await self._run_kubelet(self.kubelet, 1, self.data_dir)
 
     def add_node(self, number: int) -> None:
-        """Another node, without a proxy: `node-NUMBER`."""
+        """Add the node `node-NUMBER`, without a proxy."""
         data_dir = str(self.folder / f"node-{number}")
         self._more_folders.append(data_dir)
         self._call(self._run_kubelet(Kubelet(), number, data_dir))
@@ -209,7 +213,7 @@ class Cluster:
         return result.stdout
 
     def apply(self, *objects: dict[str, Any]) -> None:
-        """Unchecked: kubectl takes as long again to read the schema."""
+        """Apply without validation, since reading the schema would double kubectl's run time."""
         self.kubectl("apply", "--validate=ignore", "-f", "-", stdin=yaml.safe_dump_all(objects))
 
     def get(self, *arguments: str) -> Any:

@@ -19,7 +19,7 @@ _HEAD = re.compile(r"--- # (\S+): (\S+?)=(.*)")
 
 
 def _signing_request() -> str:
-    """A PKCS #10 request, as it stands in spec.request."""
+    """Return a PKCS #10 request, encoded for spec.request."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "sample")])
     builder = x509.CertificateSigningRequestBuilder().subject_name(name)
     made = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
@@ -27,7 +27,7 @@ def _signing_request() -> str:
 
 
 def _samples() -> dict[str, tuple[str, str, str]]:
-    """From "v1/pods" to (manifest, dotted field, value to change it to)."""
+    """Map keys such as "v1/pods" to (manifest, dotted field, new value)."""
     text = (Path(__file__).parent / "manifests/resources.yaml").read_text()
     text = text.replace("%CSR%", _signing_request())
     found: dict[str, tuple[str, str, str]] = {}
@@ -43,7 +43,7 @@ SAMPLES = _samples()
 
 
 def path_of(key: str, name: str) -> str:
-    """Of an object of resource "v1/pods", in namespace "default" if it has one."""
+    """Return an object's URL path, in the namespace "default" if the resource is namespaced."""
     resource = resources.find(key)
     root = f"/apis/{resource.api_version}" if resource.group else "/api/v1"
     place = "/namespaces/default" if resource.namespaced else ""

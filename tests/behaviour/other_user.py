@@ -1,7 +1,7 @@
-"""A command as a user who is not root and has no privilege at all.
+"""Runs a command as an unprivileged user.
 
-Python itself, or the project, may be below a folder that is root's alone. Then the command gets a
-mount namespace in which that folder has nothing but them, and is open to everybody.
+Python or the project may be below a directory that only root can enter. The command then gets a
+mount namespace in which that directory is world-readable and contains nothing else.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ exec "$@"
 
 
 def closed_above(path: Path) -> Path | None:
-    """The topmost folder on the way to it that others may not pass."""
+    """Return the topmost directory on the path that other users cannot traverse."""
     for folder in [*reversed(path.parents), path]:
         if not folder.stat().st_mode & 0o001:
             return folder
@@ -35,7 +35,7 @@ def closed_above(path: Path) -> Path | None:
 
 
 def command(user: int, *words: str) -> list[str]:
-    """The words as this user's command."""
+    """Wrap a command so that it runs as this user."""
     ids = [f"--reuid={user}", f"--regid={user}", "--clear-groups", "--no-new-privs"]
     lowered = ["setpriv", *ids, *words]
     behind = {path: closed for path in NEEDED if (closed := closed_above(path))}
@@ -48,7 +48,7 @@ def command(user: int, *words: str) -> list[str]:
 
 
 def why_not(user: int) -> str:
-    """Why it cannot be done here; "" if it can. The user starts Python twice, as a kubelet does."""
+    """Return why this cannot work here, or "". The check nests two Pythons, as a kubelet does."""
     if os.geteuid() != 0 or not shutil.which("setpriv") or not shutil.which("unshare"):
         return "needs root, setpriv and unshare, to become another user"
     code = "import subprocess, sys; subprocess.run([sys.executable, '-c', sys.argv[1]], check=True)"

@@ -1,4 +1,4 @@
-"""Machines of a Ray cluster for tests: see `cluster.testing.hosts`."""
+"""Hosts of a Ray cluster for tests: see `cluster.testing.hosts`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ RESTARTS_THE_HEAD = pytest.mark.skipif(
 
 
 class Machine:
-    """One of the machines, as a person at it has it."""
+    """One emulated host, from the view of a user logged in to it."""
 
     def __init__(self, hosts: Hosts, home: Path | str, number: int = 1) -> None:
         self._hosts, self._number = hosts, number
@@ -44,7 +44,7 @@ class Machine:
     def tried(
         self, *command: str, number: int = 0, usual_s: float = 240
     ) -> subprocess.CompletedProcess[str]:
-        """Whatever comes of it."""
+        """Run a command and return its result, even if it fails."""
         return subprocess.run(
             [*self._hosts.inside(number or self._number), *command],
             env=self._environment,
@@ -54,7 +54,7 @@ class Machine:
         )
 
     def up(self, *options: str) -> None:
-        """A cluster whose kubeconfig `kubectl` uses."""
+        """Start a cluster and point `kubectl` at it."""
         wait = f"--wait={seconds(120):.0f}s"
         own = ("--ray-address", self._hosts.ray_address, "--kubeconfig", self._kubeconfig)
         self.raykube("up", *own, wait, *options)
@@ -66,7 +66,7 @@ class Machine:
         return [str(Path(sys.executable).with_name("raykube")), *words]
 
     def keep_kubeconfig(self) -> None:
-        """On a machine where `up` was not called."""
+        """Fetch the kubeconfig on a host other than the one where `up` ran."""
         command = " ".join(self.command("kubeconfig"))
         self.run("sh", "-c", f"{command} >{self._kubeconfig}")
 

@@ -50,7 +50,7 @@ class DockerRegistry:
         return urllib.request.urlopen(request, timeout=seconds(), context=self._context)
 
     def push(self, layout: Path, repository: str, tag: str) -> str:
-        """The manifest's digest."""
+        """Push an image and return its manifest's digest."""
         (entry,) = json.loads((layout / "index.json").read_text())["manifests"]
         blobs = {digest(path.read_bytes()): path.read_bytes()
                  for path in (layout / "blobs" / "sha256").iterdir()}  # fmt: skip
@@ -120,7 +120,7 @@ class OwnRegistry:
         self.top, self.media_type = entry["digest"], entry["mediaType"]
         self.token = ""
         self.cut_bytes = 0
-        """Answers about blobs end after so many bytes, as if the line were cut."""
+        """Truncate blob responses after this many bytes, as if the connection broke."""
         self.wrong: dict[str, bytes] = {}
         self.redirect = ""
         self.rejections: dict[str, list[tuple[int, str]]] = {}

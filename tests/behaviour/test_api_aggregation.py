@@ -35,7 +35,7 @@ AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryLi
 
 
 class Extension:
-    """The other API server, and what registers it with ours."""
+    """The aggregated API server, and the objects that register it."""
 
     def __init__(self, api: Any, folder: Path, openapi: str = "v3") -> None:
         self.api, self.folder = api, folder
@@ -47,7 +47,7 @@ class Extension:
         self.process: subprocess.Popen[str] | None = None
 
     def start(self) -> None:
-        """On the same port as before, if there was one."""
+        """Start the server, on its previous port if it had one."""
         config = {
             "port": self.port,
             "cert": self.tls["cert"],
@@ -71,7 +71,7 @@ class Extension:
             self.process = None
 
     def permit(self) -> None:
-        """What the extension itself needs: to read how to authenticate, and to ask."""
+        """Allow the extension to read its authentication config and to create access reviews."""
         user = "--user=system:flunders"
         reader = "--role=extension-apiserver-authentication-reader"
         self.api.kubectl("create", "rolebinding", "flunders", "-n", "kube-system", reader, user)
@@ -92,7 +92,7 @@ class Extension:
         self.api.kubectl("apply", "-f", "-", stdin=json.dumps(api_service(NAME, wanted | spec)))
 
     def publish(self, name: str = "flunders") -> None:
-        """A Service without a selector, and where it leads."""
+        """Create a Service without a selector, and its EndpointSlice."""
         port = {"name": "https", "port": 443, "targetPort": self.port}
         service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
                    "spec": {"ports": [port]}}  # fmt: skip
@@ -153,7 +153,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
 
 @pytest.fixture(scope="module")
 def extension(api: Any) -> Iterator[Extension]:
-    """Registered and available."""
+    """Yield an extension server that is registered and available."""
     found = Extension(api, api.folder)
     found.permit()
     found.register()
@@ -347,7 +347,7 @@ def test_another_protocol_is_passed_on_both_ways(api: Any, extension: Extension)
 
 
 def seen(api: Any, extension: Extension) -> Any:
-    """What the other server has noticed; asked with the front proxy's certificate."""
+    """Return what the extension server has recorded, using the front proxy's certificate."""
     context = ssl.create_default_context(cafile=api.authority.ca)
     context.check_hostname = False
     context.load_cert_chain(api.proxy["cert"], api.proxy["key"])
@@ -372,7 +372,7 @@ def test_roles_count_here_before_anything_is_sent_on(api: Any, extension: Extens
 
 
 def said(api: Any, *arguments: str, kubeconfig: str) -> str:
-    """What kubectl says, whether it succeeds or not."""
+    """Return kubectl's output, whether or not it succeeds."""
     command = api.command(*arguments, kubeconfig=kubeconfig)
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr
@@ -394,7 +394,7 @@ def test_a_server_that_is_gone_is_unavailable_and_comes_back(
     api: Any, extension: Extension
 ) -> None:
     extension.stop()
-    # Something of the Service changes: nobody waits for the next regular check.
+    # Touch the Service's endpoints to trigger a check without waiting for the periodic one.
     api.kubectl("annotate", "endpointslice", "flunders-1", "example.com/touched=1")
     eventually(lambda: extension.condition() == ("False", "FailedDiscoveryCheck"))
     metrics = api.raw("GET", "/metrics")[2].decode()
@@ -456,7 +456,7 @@ def test_a_server_that_has_only_openapi_2_is_explained_too(api: Any, extension: 
     extension.start()
     try:
         extension.until_available()
-        # What a server says is kept for a while; another Service is another server.
+        # Responses are cached for a while, but a different Service counts as a different server.
         extension.publish("flunders-2")
         service = {"namespace": "default", "name": "flunders-2", "port": 443}
         extension.register(service=service, caBundle=None, insecureSkipTLSVerify=True)

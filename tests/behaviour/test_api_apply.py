@@ -168,7 +168,7 @@ def test_diff_and_dry_run_on_the_server(api: Any) -> None:
     assert api.get("cm", "diffed")["data"] == {"a": "b"}
     same = CONFIG % ("diffed", "a: b")
     assert "a:" not in api.kubectl("diff", "--server-side", "-f", "-", stdin=same)
-    with pytest.raises(AssertionError, match=r"\+  a: c"):  # kubectl ends with 1 on a difference
+    with pytest.raises(AssertionError, match=r"\+  a: c"):  # kubectl exits with 1 on a difference.
         api.kubectl("diff", "--server-side", "-f", "-", stdin=changed)
 
 
@@ -389,7 +389,7 @@ TYPES = ("application/apply-patch+yaml", "application/merge-patch+json",
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(metadata=METADATA, spec=SPECS, type_=st.sampled_from(TYPES))
 def test_no_body_is_too_much(api: Any, metadata: Any, spec: Any, type_: str) -> None:
-    """Whatever stands in it, a write is done or refused."""
+    """Any request body is either applied or rejected."""
     collection = "/api/v1/namespaces/default/pods"
     base = {"apiVersion": "v1", "kind": "Pod"}
     pod = {**base, "metadata": {"name": "fuzzed"}}

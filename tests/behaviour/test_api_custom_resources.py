@@ -1,4 +1,4 @@
-"""The real kubectl on custom resources: what an operator's user does every day."""
+"""Everyday kubectl commands on custom resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The real kubectl against an API server over MemoryStore: what a person does every day."""
+"""Everyday kubectl commands against an API server on a MemoryStore."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_a_running_pod_is_terminated_gracefully_and_ended_by_its_kubelet(api: An
 
 def test_wait_and_watch_see_changes(api: Any) -> None:
     api.kubectl("apply", "-f", "-", stdin=POD % "watched")
-    # As a list: of a single pod, kubectl leaves out what changes before its watch begins.
+    # Watch a list: for a single pod, kubectl misses changes made before its watch starts.
     command = api.command("get", "pods", "--field-selector=metadata.name=watched", "-w")
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     timer = threading.Timer(seconds(), process.kill)

@@ -1,4 +1,4 @@
-"""Who and what an API server asks about users: an OIDC issuer, webhooks, a front proxy."""
+"""External authentication and authorization: an OIDC issuer, webhooks and a front proxy."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ def test_an_id_token_names_its_user_and_groups(api: Any, outside: Any) -> None:
     assert (code, info["username"]) == (201, "oidc:olga")
     assert info["groups"] == ["oidc:devs", "system:authenticated"]
     who(api, outside.id_token())
-    assert outside.calls("/keys") == 1  # they are kept
+    assert outside.calls("/keys") == 1  # The keys are cached.
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ def test_webhooks_say_who_and_what(api: Any, outside: Any) -> None:
         assert api.raw("GET", path, headers=headers, anonymous=True)[0] == 200
     asked = [spec for at, spec in outside.asked if at == "/authorize"]
     about_pods = [s for s in asked if s.get("resourceAttributes", {}).get("resource") == "pods"]
-    assert len(about_pods) == 1  # the answer is kept
+    assert len(about_pods) == 1  # The response is cached.
     assert about_pods[0]["groups"] == ["crew", "system:authenticated"]
     code, _, body = api.raw("GET", "/metrics", headers=headers, anonymous=True)
     assert code == 403
@@ -236,8 +236,8 @@ def test_a_front_proxy_is_believed_and_nobody_else(tmp_path: Path) -> None:
             "groups": ["crew", "system:authenticated"],
             "extra": {"scopes": ["a"]},
         }
-        assert ask(other)[0] == 403  # nobody: it is anonymous, and a proxy's name is no user
-        code, answer = ask(running.admin)  # a user's own certificate: the headers mean nothing
+        assert ask(other)[0] == 403  # Anonymous: a proxy's name is not a user.
+        code, answer = ask(running.admin)  # With a user certificate the headers are ignored.
         assert (code, answer["status"]["userInfo"]["username"]) == (201, "admin")
     finally:
         running.close()

@@ -1,4 +1,4 @@
-"""Answers in protobuf, for clients that accept nothing else: objects, lists, errors, watches."""
+"""Protobuf responses for clients that accept nothing else: objects, lists, errors and watches."""
 
 from __future__ import annotations
 
@@ -80,14 +80,14 @@ def config_map(name: str, **data: str) -> dict[str, Any]:
 
 
 def normal(value: Any) -> Any:
-    """Without what protobuf cannot tell from what is left out: zeros, null and empty lists."""
+    """Remove values that protobuf cannot distinguish from unset: zeros, null and empty lists."""
     if isinstance(value, dict):
         return {k: n for k, v in value.items() if (n := normal(v)) not in (None, "", 0, [], {})}
     return [normal(each) for each in value] if isinstance(value, list) else value
 
 
 def untyped_claims(found: dict[str, Any]) -> dict[str, Any]:
-    """Protobuf has no room for the types of the claims in a StatefulSet."""
+    """Remove the type fields of a StatefulSet's claim templates, which protobuf omits."""
     for claim in (found.get("spec") or {}).get("volumeClaimTemplates") or ():
         del claim["apiVersion"], claim["kind"]
     return found
@@ -304,7 +304,7 @@ def test_a_watch_that_fails_ends_with_a_status_in_protobuf(api: Any) -> None:
     version = int(api.json("GET", MAPS)[1]["metadata"]["resourceVersion"])
     api.call(api.store.compact(version))
     api.stop()
-    api.start()  # it cannot know what was before
+    api.start()  # A restarted server has no earlier history.
     watch = Watch(api, MAPS, PROTOBUF, resourceVersion="1")
     type_, found = watch.decoded()
     assert (type_, found.get("kind"), found.get("code")) == ("ERROR", "Status", 410)

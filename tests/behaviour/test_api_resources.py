@@ -35,7 +35,7 @@ WAITING = (
     "persistentvolumeclaims",
     "volumeattributesclasses",
 )
-"""What is deleted only when its controller says so."""
+"""Resources whose deletion waits for their controller."""
 
 
 BETA_TO_OLD_CLIENTS = (
@@ -114,7 +114,7 @@ def _assert_described(api: Any, everything: str) -> None:
 
 
 def test_create_print_describe_change_apply_and_delete(api: Any) -> None:
-    """Each command is for all kinds at once: kubectl takes most of its time to start."""
+    """Each command handles all kinds at once, since kubectl's run time is mostly startup."""
     everything = json.dumps({"apiVersion": "v1", "kind": "List", "items": [*_all().values()]})
     api.kubectl("create", "-f", "-", stdin=everything)
     for key in SAMPLES:

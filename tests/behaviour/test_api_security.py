@@ -1,4 +1,4 @@
-"""Who may do what, through the real kubectl and plain requests with tokens."""
+"""Authentication and authorization, through the real kubectl and plain requests with tokens."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def with_token(api: RunningApi, token: str, path: str, **headers: str) -> tuple[
 
 
 def user_of(api: RunningApi, token: str, **headers: str) -> Any:
-    """Who the server thinks that this token is."""
+    """Return the identity that the server assigns to this token."""
     path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
     review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
     sent = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}

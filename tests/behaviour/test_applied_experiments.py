@@ -1,4 +1,4 @@
-"""Experiments as objects of the API: their status, their events, and what ends them."""
+"""Experiments as API objects: their status, their events, and how they are stopped."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ pytestmark = [
 
 @pytest.fixture
 def apart(tmp_path: Path) -> Iterator[Containerd]:
-    """A containerd whose bridge is in a network namespace that nobody else has."""
+    """Yield a containerd whose bridge is in a private network namespace."""
     plugins = NETWORK["plugins"]
     assert isinstance(plugins, list)
     plugins[0]["ipam"]["dataDir"] = str(tmp_path / "addresses")

@@ -27,7 +27,7 @@ SNAPSHOT = "snapshot.storage.k8s.io"
 
 
 class Driver:
-    """The process of the driver, and its folder."""
+    """The driver's process and its directory."""
 
     def __init__(self, folder: Path, cluster: VolumeCluster) -> None:
         self.folder, self.cluster = folder, cluster

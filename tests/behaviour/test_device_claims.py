@@ -48,7 +48,7 @@ def user(name: str, *claims: str, **spec: Any) -> dict[str, Any]:
 
 
 def run(cluster: Cluster, name: str) -> str:
-    """A pod with a claim of the same name, until it runs. Returns the claim's uid."""
+    """Run a pod with a claim of the same name, and return the claim's UID."""
     cluster.apply(claim(name), user(name, name))
     uid = allocate(cluster, name, name)
     cluster.wait(name, "condition=Ready")

@@ -1,4 +1,4 @@
-"""Device plugins on a whole node: what they have is the node's to give."""
+"""Device plugins on a full node: their devices become allocatable resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Making room in a Docker daemon that is its owner's own."""
+"""Image garbage collection in a Docker daemon that also holds the user's own images."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = [
 
 
 async def names_after_making_room(dockerd: Dockerd, folder: Path, *pulled: str) -> set[str]:
-    """A new kubelet of this node finds the disk full."""
+    """Return the images that remain after a restarted kubelet finds the disk full."""
     folder.mkdir(exist_ok=True)
     runtime = DockerRuntime(dockerd.endpoint, str(folder), system_seams(), sandbox_image=PAUSE)
     for name in pulled:

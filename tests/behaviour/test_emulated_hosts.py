@@ -1,4 +1,4 @@
-"""`raykube hosts`: machines that are emulated on this one."""
+"""`raykube hosts`: several hosts emulated on one."""
 
 from __future__ import annotations
 

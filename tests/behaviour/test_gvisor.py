@@ -36,7 +36,7 @@ READY = {"exec": {"command": ["grep", "-q", "Linux version 4.4.0", "/proc/versio
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
-    """With one pod, `box`, of the class."""
+    """Yield a cluster with one pod, `box`, of the gVisor RuntimeClass."""
     if reason := gvisor.why_not():
         pytest.skip(reason)
     manager: Containerd | Dockerd = request.getfixturevalue(request.param)

@@ -1,7 +1,7 @@
-"""A hostile pod on the machine's own files: root inside, and after the keys of who runs it.
+"""A hostile pod that runs as root on the host's file system cannot read the user's keys.
 
-Everything that it looks for was made by the test: a home with an SSH key, the folders of two
-clusters, and a disk (a loop device over a file).
+The test creates everything that the pod looks for: a home directory with an SSH key, two cluster
+directories, and a disk (a loop device backed by a file).
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ print(json.dumps({"found": found, "tmp": sorted(os.listdir("/tmp")), "home": os.
 
 @pytest.fixture
 def person(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Somebody whose home is where systems have programs, and so are the clusters."""
+    """Yield a home directory, with clusters in it, below a system program directory."""
     home = Path(tempfile.mkdtemp(prefix="raykube-test-", dir="/opt"))
     home.chmod(0o755)
     monkeypatch.setenv("HOME", str(home))
@@ -105,7 +105,7 @@ def person(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[list[tuple[int, int]]]:
-    """Numbers of a device that holds the secret; none where there are no loop devices."""
+    """Yield the numbers of a device that holds the secret, or none without loop devices."""
     (tmp_path / "disk").write_bytes(SECRET.encode().ljust(1 << 20))
     command = ["losetup", "--find", "--show", str(tmp_path / "disk")]
     made = subprocess.run(command, capture_output=True, text=True, check=False)

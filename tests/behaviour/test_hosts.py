@@ -1,7 +1,7 @@
-"""A cluster on a Ray cluster of two machines: network namespaces with a raylet in each.
+"""A cluster on a two-host Ray cluster: network namespaces with a raylet in each.
 
-The second machine joins a cluster that runs already. The tests share that cluster; the last one
-takes it down.
+The second host joins the running cluster. The tests share that cluster, and the last test deletes
+it.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ WEB = "cd /tmp; hostname >index.html; exec {} -m http.server 8080"
 
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[Any]:
-    """With Ray as a person starts it. The second is off at first."""
+    """Yield two hosts with default Ray settings. The second starts powered off."""
     with Hosts(2, off=1) as made:
         yield made
 
 
 @pytest.fixture(scope="module")
 def first(hosts: Any) -> Machine:
-    """Where the cluster was started that the second machine has joined."""
+    """Start the cluster on the first host, let the second join, and return the first."""
     own = Machine(hosts, f"{hosts.disk}/home")
     own.up("--nodes", "auto", "--members", "1")
     assert ready_nodes(own) == {"node-0"}
@@ -81,7 +81,7 @@ def test_pods_of_two_machines_reach_each_other_also_after_a_stop(
     first.kubectl("wait", balanced, "service/on-node-1", timeout())
     places = [f"{address}:{number}" for address in addresses for number in (port, 80)]
     for number in (1, 2):
-        for place in places:  # also at the machine without the pod
+        for place in places:  # Including the host without the pod.
             ask = f"import urllib.request as u; print(u.urlopen('http://{place}').read())"
             asked = (sys.executable, "-c", ask)
             eventually(lambda n=number, a=asked: "on-node-1" in first.run(*a, number=n))
@@ -102,5 +102,5 @@ def test_a_cluster_that_is_taken_down_leaves_nothing_on_any_machine(
     second.raykube("down")
     for machine, number in ((first, 1), (second, 2)):
         assert "home" not in machine.run("ls", hosts.disk).split()
-        # The kernel takes networks down in its own time.
+        # The kernel removes network namespaces asynchronously.
         eventually(lambda n=number: not any(name.startswith("rk") for name in links(first, n)))

@@ -1,4 +1,4 @@
-"""`--image=nginx` just runs; without a way to the registry a pod goes on, or says what to do."""
+"""`--image=nginx` works. If the registry is unreachable, a pod falls back or reports what to do."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from cluster.kubelet.node_object import architecture
 
 PAGE = "the first page"
 AWAY = "127.0.0.1:9"
-"""Nobody listens there."""
+"""An address on which nothing listens."""
 SLEEP = ("--", "sleep", "1000")
 pytestmark = [
     needs_kubectl,
@@ -36,7 +36,9 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """docker.io is a registry of the test's own; library/nginx is there, from busybox."""
+    """Yield a cluster whose docker.io is a test registry, with a library/nginx built from
+    busybox.
+    """
     top = tmp_path_factory.mktemp("images")
     serve = ["sh", "-c", f"echo '{PAGE}' > /var/index.html; exec httpd -f -p 80 -h /var"]
     archive = image_archives.busybox(top / "nginx.tar", "nginx:latest", Cmd=serve)
@@ -58,7 +60,7 @@ def run(cluster: Cluster, name: str, image: str, *command: str) -> None:
 
 
 def event(cluster: Cluster, name: str, beginning: str) -> str:
-    """Reason and message of the pod's event that begins so, once it is there."""
+    """Wait for the pod's event with this prefix, and return its reason and message."""
 
     def found() -> str:
         events = cluster.get("events", f"--field-selector=involvedObject.name={name}")["items"]

@@ -1,6 +1,6 @@
-"""Machines of a Ray cluster that are lost and come back, or carry two clusters.
+"""Hosts of a Ray cluster that are lost and return, or that run two clusters.
 
-`test_hosts` has one that joins.
+`test_hosts` covers a host that joins.
 """
 
 from __future__ import annotations
@@ -104,7 +104,8 @@ def test_what_an_experiment_breaks_on_another_machine_mends_itself(tmp_path: Pat
         assert result["verdict"] == "Passed", result
         assert [fault["problem"] for fault in result["faults"]] == ["", "", ""]
         restarts = "jsonpath={.status.containerStatuses[0].restartCount}"
-        assert first.kubectl("get", "pod", "old", "-o", restarts) == "1"  # for want of power
+        # Restarted because of the power failure.
+        assert first.kubectl("get", "pod", "old", "-o", restarts) == "1"
         first.raykube("down")
 
 

@@ -1,6 +1,6 @@
-"""The runtimes `cri` and `docker` on a real containerd and dockerd, without a cluster round them.
+"""The `cri` and `docker` runtimes on a real containerd and dockerd, without a cluster.
 
-What both promise is one test for both.
+Each guarantee that both give is one test that runs on both.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def manager(request: pytest.FixtureRequest) -> Manager:
 
 
 class Node:
-    """A runtime on a folder of its own; `changed` collects what it tells."""
+    """A runtime in its own directory. `changed` collects its notifications."""
 
     def __init__(self, manager: Manager, folder: Path, **more: Any) -> None:
         self.folder = folder
@@ -223,7 +223,7 @@ def test_streams_of_a_command_are_carried_both_ways(manager: Manager, tmp_path: 
         if isinstance(node.runtime, CriRuntime):
             with pytest.raises(RuntimeFailure, match="no such file"):
                 await missing.wait()
-        else:  # Docker says why where the command would have spoken
+        else:  # Docker writes the error to the command's output.
             assert await missing.wait() in (126, 127)
         await missing.close()
         tty = StreamOptions(stdin=True, stdout=True, tty=True)
@@ -307,7 +307,7 @@ def test_the_end_of_a_sandbox_ends_its_containers_and_the_next_one_is_new(
 
 
 async def rotated(node: Node, path: str, until: str) -> None:
-    """By the kubelet, which asks for it now and then, or by the copying of the log itself."""
+    """Wait for log rotation, by the kubelet's periodic request or by the log copier itself."""
     if isinstance(node.runtime, CriRuntime):
         await comes_true(lambda: os.stat(path).st_size > 20_000)
         await node.runtime.rotate_logs()
@@ -458,8 +458,8 @@ def test_images_are_found_listed_and_missed(manager: Manager, tmp_path: Path) ->
         started = await node.run("sleep", "1000")
         assert found.id in await images.in_use()
         (holder,) = [image for image in await images.list() if PAUSE in image.tags]
-        assert holder.pinned  # what makes pods stays when room is made
-        assert found.pinned == isinstance(manager, Dockerd)  # it is the daemon's owner's
+        assert holder.pinned  # The sandbox image is never garbage collected.
+        assert found.pinned == isinstance(manager, Dockerd)  # It belongs to the daemon's owner.
         with pytest.raises(PullFailed, match=r"127\.0\.0\.1:9"):
             await images.pull("127.0.0.1:9/nothing:1", None)
         with pytest.raises(RuntimeFailure, match="is not here"):

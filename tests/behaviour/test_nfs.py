@@ -1,4 +1,4 @@
-"""NFS volumes of pods on two nodes, with a real server that also goes away."""
+"""NFS volumes of pods on two nodes, with a real server that also becomes unreachable."""
 
 from __future__ import annotations
 

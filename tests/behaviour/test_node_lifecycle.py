@@ -1,4 +1,4 @@
-"""The life of pods on a node, against a real API server and seen through the real kubectl."""
+"""The pod lifecycle on a node, against a real API server and seen through the real kubectl."""
 
 from __future__ import annotations
 

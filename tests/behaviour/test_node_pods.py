@@ -52,7 +52,7 @@ RUNTIMES = [
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
-    """One whose node runs containers itself, one with a real containerd, one with a dockerd."""
+    """Yield a cluster with the built-in runtime, a real containerd or a real dockerd."""
     node = {"runtime": request.param, "sandbox_image": PAUSE}
     if request.param in MANAGERS:
         manager = request.getfixturevalue(MANAGERS[request.param])
@@ -63,7 +63,9 @@ def cluster(
 
 
 def web(cluster: Cluster) -> tuple[str, ...]:
-    """A server that tells the pod's name: the small image has no Python."""
+    """Return a web server command that responds with the pod's name. The small image lacks
+    Python.
+    """
     return ("sh", "-c", SMALL_WEB) if cluster.runtime in MANAGERS else ("python3", "-c", WEB)
 
 
@@ -115,7 +117,7 @@ def test_readiness_gates_traffic_and_a_failing_liveness_probe_restarts(cluster: 
             "initialDelaySeconds": 3,
         },
     }
-    brief = {"terminationGracePeriodSeconds": 1}  # who is process 1 does not see SIGTERM
+    brief = {"terminationGracePeriodSeconds": 1}  # PID 1 ignores SIGTERM by default.
     cluster.apply(pod("live", "sh", "-c", "sleep 1000", container=container, **brief))
 
     def restarts() -> int:
@@ -222,7 +224,7 @@ def test_a_job_like_pod_ends_and_a_bad_one_says_why(cluster: Cluster) -> None:
 
 
 def bad_pod(cluster: Cluster) -> dict[str, Any]:
-    """Without a program where the runtime knows none, or of root where that is refused."""
+    """Build a pod that cannot start: it has no command, or runs as root despite runAsNonRoot."""
     nothing = pod("nothing")
     main = nothing["spec"]["containers"][0]
     del main["command"]

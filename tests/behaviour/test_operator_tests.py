@@ -1,4 +1,4 @@
-"""`raykube test operator` on a kopf operator that is right, and on three that are not."""
+"""`raykube test operator` on one correct kopf operator and three with bugs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.skipif(
 
 
 def text(bug: str = "") -> str:
-    """The example; with a bug, the other operator runs."""
+    """Return the example test file, pointed at the buggy operator if `bug` is given."""
     if not bug:
         return FILE.read_text()
     return FILE.read_text().replace(

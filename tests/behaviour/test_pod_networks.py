@@ -30,7 +30,7 @@ pytestmark = [needs_kubectl, pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT)]
 SERVICE_IP = "10.89.0.77"
 WEB = f"cd /tmp; echo -n $POD_NAME >index.html; exec {sys.executable} -m http.server"
 LESS = [mode for mode in modes.names() if mode not in ("userspace", "nftables")]
-"""Modes of the proxy whose traffic `network/test_services.py` tries by itself."""
+"""Proxy modes whose traffic is already covered by `network/test_services.py`."""
 NAMES = [{"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
 
 
@@ -41,19 +41,20 @@ NAMES = [{"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
-    """With each mode of the proxy."""
+    """Yield a cluster for each proxy mode."""
     if missing := modes.why_not(request.param):
         pytest.skip(missing)
-    before = set(links())  # of other tests' nodes: they may go meanwhile
+    before = set(links())  # Links of other tests' nodes may disappear meanwhile.
     folder = tmp_path_factory.mktemp("cluster")
     made = Cluster(folder, own_networks=True, proxy_mode=request.param)
     yield made
     made.close()
-    eventually(lambda: set(links()) <= before)  # the kernel takes networks down in its own time
+    # The kernel removes network namespaces asynchronously.
+    eventually(lambda: set(links()) <= before)
 
 
 def links() -> list[str]:
-    """The ends of pods' links on this node."""
+    """Return the node's ends of the pods' links."""
     return [name for _, name in socket.if_nameindex() if name.startswith("rk")]
 
 
@@ -117,7 +118,7 @@ def test_containers_of_a_pod_meet_at_localhost_which_others_do_not_reach(cluster
 
 
 def test_port_forward_reaches_what_listens_on_localhost_only(cluster: Cluster) -> None:
-    """Uses the pod of the test before."""
+    """Uses the pod of the previous test."""
     command = cluster.command("port-forward", "pod/inner", ":8080")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as forward:
         assert forward.stdout is not None
@@ -173,11 +174,11 @@ def test_a_restart_of_the_kubelet_keeps_networks_and_connections(cluster: Cluste
 
 
 def test_services_answer_within_pods_and_by_name(cluster: Cluster) -> None:
-    """A Service of one pod, asked by another one through the cluster's DNS address."""
+    """One pod reaches another pod's Service, also through cluster DNS."""
     cluster.apply(*web_service(SERVICE_IP, [address(cluster, "stays")]))
     eventually(lambda: answers(f"http://{SERVICE_IP}/") == "stays")
     asked = f"import urllib.request as u; print(u.urlopen('http://{SERVICE_IP}/').read().decode())"
-    for client in ("later", "stays"):  # the second one asks itself
+    for client in ("later", "stays"):  # The second pod reaches itself.
         said = cluster.kubectl("exec", client, "--", sys.executable, "-c", asked)
         assert said.strip() == "stays"
 
@@ -212,7 +213,7 @@ def test_a_policy_keeps_others_from_a_pod_or_an_event_says_that_it_does_not(
 
 @pytest.fixture
 def outside() -> Iterator[str]:
-    """The address of a machine that knows nothing of the cluster, and says who asks it."""
+    """Yield the address of an external host that responds with its client's address."""
     if not shutil.which("nft") or not shutil.which("ip"):
         pytest.skip("needs nftables and iproute2")
     name = f"rk-out-{os.getpid()}"
@@ -251,7 +252,7 @@ def test_beyond_the_cluster_a_pod_speaks_as_its_node(cluster: Cluster, outside: 
 
 
 def test_the_traffic_of_a_pod_is_told(cluster: Cluster) -> None:
-    """Uses the pod of the test before."""
+    """Uses the pod of the previous test."""
     wanted = {"name": "asks", "namespace": "default"}
 
     def received() -> int:

@@ -1,4 +1,4 @@
-"""Pods that cannot start: each says why at once, and goes when it is deleted."""
+"""Pods that cannot start report the reason at once, and can be deleted."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = needs_kubectl
 
 
 def closed_port() -> str:
-    """An address on which nobody listens."""
+    """Return an address on which nothing listens."""
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         return f"127.0.0.1:{listener.getsockname()[1]}"
@@ -33,7 +33,7 @@ REGISTRY = closed_port()
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[VolumeCluster]:
     node = {"registries": {REGISTRY: {"plain_http": True}}}
     made = VolumeCluster(tmp_path_factory.mktemp("cluster"), node=node)
-    none = {DEVICE: "0"}  # so the node is left by a device plugin that is gone
+    none = {DEVICE: "0"}  # The state left by a device plugin that is gone.
     patch = json.dumps({"status": {"capacity": none, "allocatable": none}})
     made.kubectl("patch", "node", "node-1", "--subresource=status", "-p", patch)
     yield made

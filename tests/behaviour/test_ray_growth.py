@@ -1,4 +1,4 @@
-"""A cluster that gets nodes for its pods from the Ray cluster, and gives them back."""
+"""A cluster that adds nodes from the Ray cluster for pending pods, and removes them again."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_nodes_come_for_pods_without_room_and_go_when_they_are_idle(tmp_path: Pa
         (first,) = json.loads(own.kubectl("get", "nodes", "-o", "json"))["items"]
         cores = int(first["status"]["allocatable"]["cpu"])
         own.kubectl(*DEPLOYMENT)
-        request = f"--requests=cpu={cores * 600}m"  # two do not fit on one machine
+        request = f"--requests=cpu={cores * 600}m"  # Two such pods do not fit on one host.
         own.kubectl("set", "resources", "deployment/web", request)
         own.kubectl("rollout", "status", "deployment/web", timeout(120))
         where = "jsonpath={.items[*].spec.nodeName}"

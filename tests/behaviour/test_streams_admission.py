@@ -1,4 +1,4 @@
-"""Webhooks of both kinds judge and change connections to pods, with the real kubectl."""
+"""Validating and mutating webhooks on connections to pods, with the real kubectl."""
 
 from __future__ import annotations
 

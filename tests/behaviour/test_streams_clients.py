@@ -1,4 +1,4 @@
-"""Streams as other clients use them: the Python client, raw WebSockets, proxies; who may."""
+"""Streams with the Python client, raw WebSockets and proxies, and their authorization."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ def raw_socket(cluster: Cluster, path: str, *protocols: str) -> Iterator[Any]:
 
 
 def received(made: Any) -> dict[int, bytes]:
-    """What came on each channel until the server closed."""
+    """Return the data received on each channel until the server closed the connection."""
     found: dict[int, bytes] = {}
     while True:
         opcode, data = made.recv_data()

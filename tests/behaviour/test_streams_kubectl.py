@@ -262,7 +262,7 @@ def test_several_clients_attach_and_the_first_to_leave_ends_input_that_is_open_o
         assert writer.stdin is not None
         assert writer.stdout is not None
         assert watcher.stdout is not None
-        time.sleep(seconds(1))  # nothing tells when kubectl is attached
+        time.sleep(seconds(1))  # There is no signal for when kubectl has attached.
         writer.stdin.write(b"one\n")
         assert writer.stdout.readline() == b"got one\n"
         assert watcher.stdout.readline() == b"got one\n"
@@ -275,7 +275,7 @@ def test_several_clients_attach_and_the_first_to_leave_ends_input_that_is_open_o
 
 @contextmanager
 def forwarded(streams: Streams, what: str, port: str) -> Iterator[int]:
-    """The local port that leads to a port of a pod or Service."""
+    """Forward a port of a pod or Service, and yield the local port."""
     with streams.start("port-forward", what, f":{port}", stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout is not None
@@ -288,7 +288,7 @@ def forwarded(streams: Streams, what: str, port: str) -> Iterator[int]:
 
 
 def echoed(port: int, data: bytes) -> bytes:
-    """What an echo server sends back of it, read while it is sent."""
+    """Send data to an echo server while reading, and return what came back."""
     received = bytearray()
     with socket.create_connection(("127.0.0.1", port), timeout=seconds()) as connection:
         connection.setblocking(False)

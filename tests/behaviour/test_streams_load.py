@@ -1,4 +1,4 @@
-"""Large data, slow readers, and clients, kubelets and API servers that go away."""
+"""Streams with large data, slow readers, and lost clients, kubelets and API servers."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_a_reader_that_stands_still_stops_nobody_else_and_gets_everything_later(
             assert len(quick.stdout) == size
         assert len(slow.stdout.read()) == size - 1
         assert slow.wait(seconds()) == 0
-    assert peak_mib() - before < 160  # the answers that this test holds, and little else
+    assert peak_mib() - before < 160  # Little more than the responses that this test holds.
 
 
 def test_an_attached_client_that_stands_still_is_dropped_and_the_container_goes_on(
@@ -99,7 +99,7 @@ def test_an_attached_client_that_stands_still_is_dropped_and_the_container_goes_
     cluster.apply(pod("talker", "sh", "-c", script, container=container, restartPolicy="Never"))
     cluster.wait("talker", "condition=Ready")
     with subprocess.Popen(cluster.command("attach", "talker"), stdout=PIPE) as stuck:
-        time.sleep(seconds(1))  # nothing tells when kubectl is attached
+        time.sleep(seconds(1))  # There is no signal for when kubectl has attached.
         attach = cluster.command("attach", "-i", "talker")
         starter = subprocess.Popen(attach, stdin=PIPE, stdout=subprocess.DEVNULL)
         assert starter.stdin is not None
@@ -147,12 +147,12 @@ def test_nothing_is_left_of_streams_whose_api_server_is_killed(cluster: Cluster)
             assert select.select([held], [], [], seconds())[0]
             held.close()
         finally:
-            a.kill()  # else a failure would wait for them without end
+            a.kill()  # Otherwise a failure would wait for them forever.
             b.kill()
 
 
 async def _cut(cluster: Cluster) -> None:
-    """As the death of the API server's process: its connections just end."""
+    """Abort the API server's connections, as if its process had died."""
     for each in list(cluster.api._listener._connections):
         each._transport.abort()
 

@@ -1,4 +1,4 @@
-"""`raykube.testing`, as tests of users' programs have it."""
+"""`raykube.testing`, as used by the tests of users' programs."""
 
 from __future__ import annotations
 

@@ -247,7 +247,7 @@ def test_volumes_stay_while_the_kubelet_restarts_and_go_with_pods_that_went_mean
 
 
 def test_a_hostile_pod_gets_nothing_outside_its_volume(cluster: VolumeCluster) -> None:
-    """It makes links in a shared volume, which another container then mounts a part of."""
+    """The pod creates symlinks in a shared volume, which another container mounts as subpaths."""
     hostile = "ln -s / /data/root; ln -s ../../../../../../../.. /data/up; echo done"
     parts = [
         {

@@ -12,7 +12,7 @@ from patience import ELECTION, eventually, seconds, timeout
 from cluster.controllers.manager import ControllerManager
 from cluster.scheduler.scheduler import Scheduler
 
-"""Nobody takes over here, and this process may be held up."""
+"""Long leases: there is no standby, and this process may stall."""
 
 
 class VolumeCluster(Cluster):
@@ -20,7 +20,7 @@ class VolumeCluster(Cluster):
     """Where drivers put the sockets of their controller services."""
 
     def __init__(self, folder: Path, node: Any = None, **manager: Any) -> None:
-        """`node`: more of the kubelet's config."""
+        """`node` is additional kubelet config."""
         super().__init__(folder, node=node)
         client = self._client("admin")
         common = {"client": client, "election": ELECTION}
@@ -67,7 +67,7 @@ class VolumeCluster(Cluster):
             raise
 
     def ended(self, name: str) -> str:
-        """What a pod that was to succeed has said."""
+        """Wait until a pod has succeeded, and return its log."""
         try:
             self.wait(name, "jsonpath={.status.phase}=Succeeded")
         except AssertionError:

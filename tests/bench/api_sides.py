@@ -1,4 +1,4 @@
-"""Two API servers that get the same load in turn: ours, of a cluster of its own, and a peer."""
+"""Two API servers that get the same load in turn: ours, in its own cluster, and a peer."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ OTHERS = ("controller-manager-0", "controller-manager-1", "scheduler-0", "schedu
 SCRIPT = Path(__file__).with_name("requests.lua")
 JSON, MERGE = "application/json", "application/merge-patch+json"
 Figures = dict[tuple[str, str], list[float]]
-"""By name and unit: a value for each round."""
+"""One value per round, keyed by name and unit."""
 
 
 class Side:
-    """One of the two servers, as an administrator has it."""
+    """One of the two servers, with administrator credentials."""
 
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.config, self.folder = ClientConfig.from_kubeconfig(kubeconfig), folder
@@ -45,7 +45,7 @@ class Side:
         self.figures: Figures = defaultdict(list)
 
     async def prepare(self, namespace: str) -> None:
-        """A namespace with its default account, and a token for the load."""
+        """Create a namespace with its default service account, and a token for the load."""
         client = Client(self.config, system_seams(), "bench")
         self.namespace, account = namespace, {"apiVersion": "v1", "kind": "ServiceAccount"}
         await client.create("namespaces", named("v1", "Namespace", namespace))
@@ -148,7 +148,7 @@ def named(version: str, kind: str, name: str) -> dict[str, Any]:
 
 
 def _listening(port: int, host: str) -> list[int]:
-    """The processes that listen there."""
+    """Return the PIDs that listen on this address."""
     shown = subprocess.run(["ss", "-Hltnp"], check=True, capture_output=True, text=True).stdout
     for place in (f"{host}:{port}", f"*:{port}", f"0.0.0.0:{port}"):
         if found := re.findall(rf" {re.escape(place)} .*pid=(\d+)", shown):
@@ -165,7 +165,7 @@ def _result(
 
 
 def parser(usage: str) -> argparse.ArgumentParser:
-    """With the options that all benchmarks of API servers have."""
+    """Return a parser with the options common to all API server benchmarks."""
     made = argparse.ArgumentParser(usage=usage)
     made.add_argument("--peer")
     made.add_argument("--seconds", type=float, default=4.0)
@@ -176,7 +176,7 @@ def parser(usage: str) -> argparse.ArgumentParser:
 
 @contextlib.contextmanager
 def sides(asked: argparse.Namespace, home: Path) -> Iterator[list[Side]]:
-    """Ours, and the peer if there is one. Their figures are told at the end, also after Ctrl-C."""
+    """Yield our server and the peer, if any. Print the results on exit, even after Ctrl-C."""
     cluster = Whole(str(home))
     try:
         cluster.up("--nodes", "0", "--api-servers", str(asked.api_servers))

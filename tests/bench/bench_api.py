@@ -1,4 +1,4 @@
-"""The API server beside kube-apiserver: requests a second, latency, fan-out, CPU time and memory.
+"""The API server compared with kube-apiserver: throughput, latency, fan-out, CPU time and memory.
 
 usage: scripts/bench api [--peer KUBECONFIG] [--rounds 3] [--seconds 4] [--alone] [--api-servers 1]
                          [--only GROUP...]
@@ -28,7 +28,7 @@ from cluster.client import Client
 
 WATCHERS = (100, 1000)
 WATCHED = 50
-"""Pods that each of them watches."""
+"""The number of pods that each watcher watches."""
 STATUS = json.dumps({"status": {"message": "request #", "phase": "Pending"}})
 NOW = json.dumps({"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0})
 
@@ -36,7 +36,7 @@ NOW = json.dumps({"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSecon
 async def run(side: Side, seconds: float) -> None:
     """All loads, in a namespace of their own."""
     side.load("creates alone", seconds / 2, "POST", "pods", pod("alone-@"), connections=1)
-    # Of what wrk has sent last nobody knows.
+    # The outcome of wrk's last requests is unknown.
     made = side.load("creates", seconds, "POST", "pods", pod("pod-@")) - CONNECTIONS
     side.load("gets", seconds, "GET", "pods/pod-@", limit=made)
     side.load("gets alone", seconds / 2, "GET", "pods/pod-@", limit=made, connections=1)
@@ -46,7 +46,7 @@ async def run(side: Side, seconds: float) -> None:
     for watchers in WATCHERS:
         await _watch(side, watchers, seconds)
     side.note_memory("memory")
-    # Short: nothing may be left to delete twice.
+    # Keep this short, so that no pod is deleted twice.
     side.load("deletes", seconds / 2, "DELETE", "pods/pod-@", NOW, limit=made)
 
 

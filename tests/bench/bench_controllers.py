@@ -49,7 +49,7 @@ class Bench:
         await client.close()
 
     async def _in_namespace(self, name: str, work: Callable[[], Awaitable[None]]) -> None:
-        """In a namespace of its own, which is gone afterwards."""
+        """Run `work` in a new namespace, and delete the namespace afterwards."""
         client = self._cluster.client
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         await client.create("namespaces", namespace)
@@ -59,7 +59,7 @@ class Bench:
         await self._delete_namespace(name)
 
     async def _delete_namespace(self, name: str) -> None:
-        """And wait until it is gone, if it was there."""
+        """Delete a namespace if it exists, and wait until it is gone."""
         with contextlib.suppress(ApiError):
             await self._cluster.client.delete("namespaces", name)
         await self._cluster.none_left("namespaces", "", f"metadata.name={name}")
@@ -93,7 +93,7 @@ class Bench:
             await self._complete("jobs", count)
 
     async def _namespace(self) -> None:
-        """A mixture: half of the objects are pods that run."""
+        """Delete a namespace in which half of the objects are running pods."""
         size = self._scaled(5000)
         pods, rest = size // 2, size - size // 2
         maps = [_config_map(number) for number in range(rest)]
@@ -113,7 +113,7 @@ class Bench:
         await asyncio.gather(*(create() for _ in range(CONCURRENT)))
 
     async def _rolled_out(self, namespace: str, names: Sequence[str]) -> None:
-        """Until every Deployment says what `kubectl rollout status` waits for."""
+        """Wait until every Deployment is rolled out, as `kubectl rollout status` defines it."""
         waiting = set(names)
         while waiting:
             for item in (await self._cluster.client.list("deployments.apps", namespace))["items"]:

@@ -1,4 +1,4 @@
-"""The cluster's DNS beside unbound: queries a second for names of Services, both with one thread.
+"""Cluster DNS compared with unbound: Service queries per second, each with one thread.
 
 usage: scripts/bench dns [--services 1000] [--seconds 5] [--rounds 3]
 """
@@ -44,7 +44,7 @@ remote-control:
 
 
 def names(count: int) -> dict[str, str]:
-    """Of Services, with their addresses."""
+    """Return Service DNS names and their addresses."""
     return {
         f"service-{number}.default.svc.{DOMAIN}": f"10.17.{number // 250}.{number % 250 + 1}"
         for number in range(count)
@@ -90,7 +90,7 @@ def running(command: list[str], port: int, name: str) -> Iterator[None]:
 
 
 def per_second(port: int, queries: Path, seconds: int) -> float:
-    """Raises ValueError if an answer was lost or wrong."""
+    """Measure queries per second. Raises ValueError if a response was lost or wrong."""
     load = ["dnsperf", "-s", HOST, "-p", str(port), "-d", str(queries), "-l", str(seconds)]
     said = subprocess.run([*load, "-q", "100"], capture_output=True, text=True, check=True).stdout
     codes = re.findall(r"Response codes:\s+NOERROR \d+ \(100.00%\)", said)

@@ -1,4 +1,4 @@
-"""How time, processor time and memory grow with the number of nodes, as a plot.
+"""Plots how wall time, CPU time and memory grow with the number of nodes.
 
 usage: scripts/bench growth [--nodes 100,1000,5000] [--pods-per-node 2] [--hosts 3] [--plot FILE]
 
@@ -38,7 +38,9 @@ def main() -> None:
 
 
 def _measure(nodes: int, pods: int, hosts: str) -> Row:
-    """`s`, `cpu_s`: by phase. `mb`: with all pods there, more than before the cluster."""
+    """Measure wall time (`s`) and `cpu_s` by phase, and added memory (`mb`) with all pods
+    running.
+    """
     before_mb = used_mb()
     command = [sys.executable, str(Path(__file__).with_name("stress.py")), "--hosts", hosts]
     command += ["--nodes", str(nodes), "--pods", str(pods), "--scheduled"]

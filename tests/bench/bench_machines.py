@@ -63,7 +63,7 @@ spec:
 
 
 class Figures:
-    """What was measured so far."""
+    """The results so far."""
 
     def __init__(self) -> None:
         self._seconds: dict[str, list[float]] = defaultdict(list)
@@ -92,7 +92,7 @@ class Figures:
 
 
 class Person:
-    """At the first machine."""
+    """A user on the first host."""
 
     def __init__(self, machines: hosts.Hosts) -> None:
         self._machines = machines
@@ -107,7 +107,7 @@ class Person:
         )
 
     def run(self, *command: str, given: str = "") -> str:
-        """What it prints; "" if it fails."""
+        """Run a command and return its output, or "" if it fails."""
         process = self.start(*command)
         printed, _ = process.communicate(given)
         return "" if process.returncode else printed or "done"
@@ -122,7 +122,7 @@ class Person:
         return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
     def places(self) -> set[str]:
-        """Nodes of the running pods."""
+        """Return the nodes of the running pods."""
         running = [pod for pod in self.listed("pods") if pod["status"]["phase"] == "Running"]
         return {pod["spec"]["nodeName"] for pod in running}
 
@@ -135,13 +135,13 @@ class Person:
         return bool(told) and all(entry["ready"] for entry in told.values())
 
     def leader_machine(self) -> int:
-        """The number of the machine with the store's leader; 0 if none leads."""
+        """Return the number of the host with the store's leader, or 0 if there is no leader."""
         entry = targets.leader(told, "store") if (told := self.status()) else None
         return int(told[entry]["host"].rpartition(".")[2]) if entry else 0
 
 
 def until(check: Callable[[], bool]) -> float:
-    """The seconds that it took."""
+    """Wait until `check` is true, and return the elapsed seconds."""
     begun_s = time.monotonic()
     while not check():
         if time.monotonic() - begun_s > LONGEST_S:
@@ -151,7 +151,7 @@ def until(check: Callable[[], bool]) -> float:
 
 
 def kills(person: Person, _machines: hosts.Hosts, figures: Figures) -> None:
-    """Each component once, while clients write."""
+    """Kill each component once while clients write."""
     smoke = [sys.executable, "-m", "campaigns.smoke", person.folder, str(APPLICATION)]
     note_kills(*person.start(*smoke, *KILLED).communicate(), figures)
 
@@ -172,7 +172,7 @@ def note_kills(printed: str, errors: str, figures: Figures) -> None:
 
 
 def cut(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
-    """The links of the machine that has the store's leader, if it is not the one of the client."""
+    """Cut the link of the store leader's host, after moving the leader off the client's host."""
     while (number := person.leader_machine()) <= 1:
         person.run(RAYKUBE, "kill", "store-0", "--hold", "3s")
         until(lambda: person.leader_machine() > 1 and person.is_whole())
@@ -184,7 +184,7 @@ def cut(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
 
 
 def machine(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
-    """Lose one and get it back."""
+    """Power a host off and on again."""
     while "node-2" not in person.places():
         person.run("kubectl", "delete", "pod", "-l", "app=web", "--now")
         until(lambda: bool(person.places()))
@@ -198,7 +198,7 @@ def machine(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
 
 
 def head(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
-    """Lose Ray's head, and start Ray on that machine again with the same data."""
+    """Kill the Ray head, and restart Ray on its host with the same data."""
     with _writing(person, figures, "head lost"):
         begun_s = time.monotonic()
         machines.kill_ray_head()
@@ -210,7 +210,7 @@ def head(person: Person, machines: hosts.Hosts, figures: Figures) -> None:
 
 @contextlib.contextmanager
 def _writing(person: Person, figures: Figures, fault: str) -> Iterator[None]:
-    """All that was acknowledged meanwhile has to be there afterwards."""
+    """Write during the block, and check afterwards that no acknowledged write was lost."""
     kubeconfig = f"{person.folder}/kubeconfig"
     with person.start(sys.executable, str(WRITING), kubeconfig, NAMESPACE) as writer:
         assert writer.stdout is not None
@@ -244,7 +244,7 @@ def main() -> int:
 
 
 def measure(given: argparse.Namespace, figures: Figures) -> None:
-    """Ctrl-C ends it with the figures so far."""
+    """Run the measurements. Ctrl-C stops them and keeps the results so far."""
     with hosts.quick(given.machines, keep_head=True) as machines:
         person = Person(machines)
         options = ["--ray-address", "auto", "--nodes", "auto", "--api-servers", "3"]

@@ -50,7 +50,7 @@ listen stream
 
 
 def changes(lab: Lab, mode: str, count: int, times: int) -> None:
-    """From the new endpoints of one Service until the kernel has them."""
+    """Measure the time from a Service's endpoint change until the kernel has applied it."""
     settings = modes.Settings(4096, table(NODES[0]), pod_range(NODES[0]), (), PODS, True)
     proxy, owned = modes.create(mode, system_seams(), settings), OwnedRules()
     here = Here(NODES[0], "10.16.1.1")
@@ -80,7 +80,7 @@ def changes(lab: Lab, mode: str, count: int, times: int) -> None:
 
 
 def in_turns(count: int, asks: Sequence[Callable[[], object]]) -> list[Load]:
-    """Of each, so that a busy moment of the machine is one for all."""
+    """Interleave the loads, so that noise on the host affects all of them equally."""
     taken_s: list[list[float]] = [[] for _ in asks]
     for _ in range(count):
         for ask, taken in zip(asks, taken_s, strict=True):
@@ -114,7 +114,7 @@ def mib_per_s(mib: int, address: str, port: int) -> float:
 
 @contextlib.contextmanager
 def haproxy(lab: Lab, folder: Path) -> Iterator[None]:
-    """On the machine, in front of the pod that the Service has."""
+    """Run HAProxy on the host, in front of the Service's pod."""
     (folder / "haproxy.cfg").write_text(HAPROXY)
     command = ["haproxy", "-db", "-q", "-f", str(folder / "haproxy.cfg")]
     process = lab.at("machine", lambda: subprocess.Popen(command))
@@ -127,7 +127,7 @@ def haproxy(lab: Lab, folder: Path) -> Iterator[None]:
 
 
 def listens(port: int) -> bool:
-    """Without a connection that a server would count."""
+    """Return whether a port is in use, without making a connection that the server would count."""
     with socket.socket() as trial:
         try:
             trial.bind((MACHINE, port))
@@ -137,7 +137,9 @@ def listens(port: int) -> bool:
 
 
 def beside_others(lab: Lab, mode: str, count: int, mib: int) -> None:
-    """Between pods of two nodes of one machine: by the Service, directly, by way of HAProxy."""
+    """Compare pod-to-pod traffic between two nodes: through a Service, direct, and through
+    HAProxy.
+    """
     client, server = "10.16.1.2", "10.16.2.2"
     services = Services(lab, mode)
     services.apply(service(SERVICE), endpoints(server))

@@ -37,7 +37,7 @@ READS_PER_S, CREATES_PER_S = 100.0, 20.0
 
 
 class Stream:
-    """Requests of one kind, due at a rate."""
+    """Requests of one kind, sent at a fixed rate."""
 
     def __init__(self, name: str, rate: float, requests: Iterator[bytes], expected: int) -> None:
         self.name, self.rate, self.expected = name, rate, expected
@@ -56,7 +56,7 @@ class Bench:
         self._free: asyncio.Queue[Http1] = asyncio.Queue()
 
     async def run(self) -> bool:
-        """Whether the objective is met."""
+        """Run the benchmark and return whether the objective was met."""
         compile_reader(self._folder)
         try:
             self._servers.store.start()

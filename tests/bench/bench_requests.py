@@ -1,10 +1,10 @@
-"""What a request costs an API server: processor time of each kind, and which layers take it.
+"""The CPU time of each kind of API request, and its breakdown by layer.
 
 usage: scripts/bench requests [--requests 500] [--rounds 5] [--profile create|get|patch|delete]
 
-One process with a store in memory: requests go straight into the HTTP connection, so neither TLS
-nor Raft is in it. They are timed 50 at a time, and of all these times the one that a fifth is below
-counts: what else runs on the machine only ever adds. --profile tells layers and functions instead.
+One process runs with an in-memory store. Requests go straight into the HTTP connection, so TLS and
+Raft are excluded. They are timed in batches of 50, and the 20th percentile is reported, since other
+load on the host only adds time. --profile reports layers and functions instead.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ NOW = {"kind": "DeleteOptions", "apiVersion": "v1", "gracePeriodSeconds": 0}
 
 
 class Transport:
-    """In place of a socket: keeps the first bytes of an answer, and tells that it came."""
+    """A fake transport that keeps the first bytes of a response and signals its arrival."""
 
     def __init__(self) -> None:
         self.answered: asyncio.Future[bytes]
@@ -64,7 +64,7 @@ class Transport:
         return b"bench"
 
     def set_write_buffer_limits(self, high: int) -> None:
-        """Nothing waits here."""
+        """Do nothing: this transport never buffers."""
 
 
 class Bench:
@@ -80,7 +80,7 @@ class Bench:
             self._free.append((connection, transport))
 
     async def run(self, requests: list[bytes]) -> float:
-        """The processor time of one, in microseconds."""
+        """Return the CPU time per request, in microseconds."""
         count, began_s = len(requests), time.process_time()
         await asyncio.gather(*(self._work(requests, *each) for each in self._free))
         return (time.process_time() - began_s) / count * 1e6
@@ -138,7 +138,7 @@ async def measure(folder: Path, rounds: int, count: int, profiled: str) -> None:
 
 
 def tell_profile(stats: Any, count: int) -> None:
-    """Shares of the layers; functions in C count for their callers."""
+    """Print each layer's share of the time. C functions count towards their callers."""
     layers: Counter[str] = Counter()
     for (file, _, _), (_, _, own_s, _, callers) in stats.stats.items():
         if file == "~":
@@ -153,7 +153,7 @@ def tell_profile(stats: Any, count: int) -> None:
 
 
 def _layer(file: str) -> str:
-    """ "cluster/apiserver/admission"; "libraries" for what is not ours."""
+    """Return a file's layer, such as "cluster/apiserver/admission", or "libraries"."""
     parts = Path(file).parts
     start = next((at for at, part in enumerate(parts) if part in ("actors", "raftstore")), None)
     if "cluster" in parts and "site-packages" not in parts:

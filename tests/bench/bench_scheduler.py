@@ -64,7 +64,7 @@ class Core:
         return len(measured) / (time.perf_counter() - start_s), len(measured)
 
     def _preempt(self, pod: PodInfo) -> None:
-        """Victims are gone at once; the pod is tried again."""
+        """Preempt for a pod, remove the victims at once and retry it."""
         decision = self._cycle.decide(pod)
         if decision.nomination is not None and decision.nomination.node:
             for victim in decision.nomination.victims:
@@ -94,13 +94,13 @@ def core(sizes: Sequence[int], chosen: Sequence[Case]) -> None:
 
 GPUS, GPU_NODES = 8, 100
 ASKED = (1, 1, 1, 2, 2, 4, 8)
-"""GPUs of pods, in the mix that they come in."""
+"""The distribution of GPU requests per pod."""
 
 
 def packing(seed: int = 1) -> None:
-    """Nodes used for the same pods, and how many GPUs a full cluster leaves in pieces.
+    """Measure the nodes used for the same pods, and GPU fragmentation in a full cluster.
 
-    Pods of 1 to 8 GPUs come until one with 8 does not fit; what is free then is of no use to it.
+    Pods with 1 to 8 GPUs arrive until one with 8 does not fit. The GPUs still free are fragments.
     """
     for name in ("default-scheduler", "packing", "gpu-packing"):
         cycle = Cycle(Columns(), _profile(name), choose=random.Random(seed).randrange)

@@ -1,4 +1,4 @@
-"""What requests to the API server cost as its pods become many, beside kube-apiserver.
+"""The cost of API requests as the number of pods grows, compared with kube-apiserver.
 
 usage: scripts/bench size [--peer KUBECONFIG] [--pods 3000,30000] [--seconds 4] [--alone]
                           [--api-servers 1]
@@ -18,11 +18,11 @@ from api_sides import Side, parser, sides
 from pods import pod
 
 LOADS = 3
-"""Of creates, of which the median is told."""
+"""The number of create loads. The median is reported."""
 
 
 class Filled:
-    """A namespace whose pods only become more."""
+    """A namespace whose pod count only grows."""
 
     def __init__(self, side: Side, seconds: float) -> None:
         self._side, self._seconds = side, seconds

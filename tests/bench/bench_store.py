@@ -88,7 +88,7 @@ class Bench:
             tell("watch deliveries", "per_s", *rates, watchers=watchers, peer_client="raw HTTP/2")
 
     async def gateway(self) -> None:
-        """Both by etcd's protocol and with the same client."""
+        """Compare both stores through the etcd API, with the same client."""
         ours = self._etcd.elsewhere(self._own.gateways)
         for name, load in (("puts", "put"), ("linearizable reads", "read")):
             more = 256 if load == "put" else False
@@ -112,7 +112,7 @@ class Bench:
         tell("puts of 1 KiB, each by its own client", "per_s", native.per_s, peer, **facts)
 
     async def keys(self) -> None:
-        """Memory of many keys in all members, and the time from a power cut to the first read."""
+        """Measure memory with many keys, and the time from a power failure to the first read."""
         before = self._own.memory_bytes(), self._etcd.memory_bytes()
         for each in (self._own, self._etcd):
             start_s = time.perf_counter()

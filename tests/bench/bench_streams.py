@@ -114,7 +114,7 @@ class Bench:
         return await self._open(f"exec?{urllib.parse.urlencode(query)}", EXEC)
 
     async def _run(self) -> float:
-        """Seconds from the dial to the status of `true`."""
+        """Return the seconds from connecting until the exit status of `true` arrives."""
         start_s = time.perf_counter()
         made = await self._command("true")
         while await made.read():

@@ -37,7 +37,7 @@ from raftstore.types import Put
 WATCHED = 100
 WRITERS = 64
 AHEAD = 200
-"""Events written that not every watcher has yet; the server keeps 4096 for those that lag."""
+"""Maximum events that the writer may be ahead of watchers. The server buffers 4096."""
 
 
 class Bench:
@@ -149,7 +149,7 @@ class Bench:
         tell(f"watch deliveries, {how}", "per_s", delivered / took_s, None, **facts)
 
     def _cpu_s(self) -> float:
-        """What the API server has used so far."""
+        """Return the API server's CPU time so far."""
         fields = pathlib.Path(f"/proc/{self._servers.pid('a0')}/stat").read_text().split()
         return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 

@@ -26,7 +26,7 @@ from raftstore.gateway import protocol_pb2 as pb
 NAMES = ("m0", "m1", "m2")
 KEY = b"bench/000001"
 CONNECTIONS = 100
-"""At most: as many as etcd's own benchmark documentation uses for 1000 clients."""
+"""Maximum connections: the number that etcd's benchmark documentation uses for 1000 clients."""
 WATCH_CONNECTIONS = 10
 OPEN_CALLS = 6
 
@@ -38,7 +38,7 @@ class Etcd:
         self._processes: list[subprocess.Popen[bytes]] = []
 
     def elsewhere(self, clients: Sequence[str]) -> Etcd:
-        """The same loads for members that run already. `clients`: where they listen for these."""
+        """Return a copy that sends its loads to already running members at `clients`."""
         other = copy.copy(self)
         other._clients = list(clients)
         return other
@@ -73,11 +73,11 @@ class Etcd:
 
     @property
     def gateways(self) -> list[str]:
-        """Where etcd's protocol is spoken."""
+        """The addresses that serve the etcd API."""
         return self._clients
 
     def _etcdctl(self, *arguments: str) -> str | None:
-        """Its output; None if it failed."""
+        """Run etcdctl and return its output, or None if it failed."""
         done = etcdctl(self._clients, *arguments)
         return None if done.returncode else done.stdout
 
@@ -95,7 +95,7 @@ class Etcd:
         return [process.pid for process in self._processes]
 
     def memory_bytes(self) -> int:
-        """Of all members, as the kernel counts what is resident."""
+        """Return the total resident memory of all members."""
         return sum(map(resident_bytes, self.pids))
 
     def revision(self) -> int:
@@ -138,7 +138,7 @@ class Etcd:
         return load_of(latencies_s, duration_s)
 
     async def watch(self, watchers: int, duration_s: float) -> float:
-        """Deliveries per second to watchers of one key, with a writer that goes on and on."""
+        """Measure deliveries per second to the watchers of one key that is written continuously."""
         counted = [0, 0]
 
         def answered(stream: int, content: bytes) -> None:
@@ -222,7 +222,7 @@ class Etcd:
 
 
 class _Closed:
-    """Puts, one after another."""
+    """A closed-loop load of sequential puts."""
 
     def __init__(self, link: Http2) -> None:
         self.link = link

@@ -1,4 +1,4 @@
-"""How benchmarks tell what they measured: one JSON line a figure, with the peer's and the ratio."""
+"""Benchmark output: one JSON line per result, with the peer's value and the ratio."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 
 class Load(NamedTuple):
-    """What one run of a load gave."""
+    """The result of one load run."""
 
     per_s: float
     p50_ms: float
@@ -23,12 +23,12 @@ def load_of(latencies_s: Sequence[float], duration_s: float) -> Load:
 
 
 def median(loads: Sequence[Load]) -> Load:
-    """Of each figure over several runs."""
+    """Return the median of each measurement over several runs."""
     return Load(*(statistics.median(values) for values in zip(*loads, strict=True)))
 
 
 def tell(name: str, unit: str, own: float, peer: float | None, **facts: Any) -> None:
-    """`ratio`: own figure over the peer's."""
+    """Print a result. Its `ratio` is our value divided by the peer's."""
     ratio = round(own / peer, 2) if peer else None
     line = {"figure": name, "unit": unit, "raykube": _short(own), "peer": _short(peer)}
     print(json.dumps({**line, "ratio": ratio, **facts}), flush=True)

@@ -1,4 +1,4 @@
-"""A cheap load generator for HTTP/1.1: requests are bytes; of answers only the end is found."""
+"""A cheap HTTP/1.1 load generator: requests are raw bytes, and responses are only delimited."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Http1(asyncio.Protocol):
         self._transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Large bodies come in many pieces: they are joined once, when all of them are there."""
+        """Buffer the chunks of a large body and join them once, when all have arrived."""
         self._pieces.append(data)
         self._held += len(data)
         if self._size < 0 and not self._headed():
@@ -60,7 +60,7 @@ class Http1(asyncio.Protocol):
             answer.set_result((status, body))
 
     def _headed(self) -> bool:
-        """Whether the head is complete; what follows it is kept."""
+        """Return whether the headers are complete, keeping any data that follows them."""
         head, end, rest = b"".join(self._pieces).partition(b"\r\n\r\n")
         if not end:
             return False

@@ -18,7 +18,7 @@ _WIDE = (1 << 31) - 1
 _HEADER = struct.Struct(">BHBBI")
 
 Answer = Callable[[int, bytes], None]
-"""Called with a stream's number and a message on it."""
+"""Called with a stream ID and a message received on that stream."""
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:

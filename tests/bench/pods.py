@@ -10,7 +10,7 @@ PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 
 
 def pod(name: str, watchers: int = 0) -> dict[str, Any]:
-    """One that no scheduler takes, so that only the API is measured."""
+    """Build a pod that no scheduler picks up, so that only the API is measured."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -34,7 +34,7 @@ def pod(name: str, watchers: int = 0) -> dict[str, Any]:
 
 
 class Requests:
-    """Of HTTP/1.1, for one host."""
+    """Builds HTTP/1.1 requests for one host."""
 
     def __init__(self, host: str) -> None:
         self._host = host

@@ -1,4 +1,4 @@
-"""Pods of a node that runs them for real: how soon they are Running, and what a kubelet costs."""
+"""Pod startup latency and kubelet overhead on a real node."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ Object = dict[str, Any]
 NAMESPACE = "starts"
 TIMEOUT_S = 120.0
 SHAPES = ((1, 30), (10, 5), (50, 2))
-"""How many pods start at once, and how often."""
+"""Pairs of concurrent pod starts and rounds."""
 
 
 class Starts:
-    """Pods of an image that has a shell; `runtime` is told with the figures."""
+    """Starts pods from an image that has a shell. `runtime` labels the results."""
 
     def __init__(self, client: Client, runtime: str, image: str) -> None:
         self._client, self._runtime, self._image = client, runtime, image
@@ -37,7 +37,7 @@ class Starts:
 
     @contextlib.asynccontextmanager
     async def watching(self) -> AsyncIterator[None]:
-        """In a namespace of its own, with a watch of its pods."""
+        """Create a namespace and watch its pods for the duration of the block."""
         namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}
         await self._client.create("namespaces", namespace)
         await self._account()
@@ -70,7 +70,7 @@ class Starts:
                 await self._changed.wait()
 
     async def run(self, count: int) -> list[str]:
-        """Names of new pods, once all of them are Running."""
+        """Create pods, wait until all are Running and return their names."""
         names = [f"pod-{self._number + n}" for n in range(count)]
         self._number += count
 
@@ -89,7 +89,7 @@ class Starts:
             "command": ["sleep", "3600"],
             "resources": {"requests": {"cpu": "1m", "memory": "1Mi"}},
         }
-        # With none at all pods would be gone before their containers, and disturb the next ones.
+        # With no grace period, containers would outlive their pods and disturb the next round.
         spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
         spec["automountServiceAccountToken"] = False
         metadata = {"name": name, "namespace": NAMESPACE}
@@ -101,7 +101,7 @@ class Starts:
         await self._until_seen(names, self._gone)
 
     async def measure(self, at_once: int, rounds: int, peer_s: float | None) -> None:
-        """Tell the latencies of `rounds` times `at_once` pods, beside a p99 of another way."""
+        """Report the latencies of `rounds` batches of `at_once` pods, next to a peer's p99."""
         taken: list[float] = []
         for _ in range(rounds):
             names = await self.run(at_once)
@@ -140,7 +140,7 @@ class Kubelet:
 
 
 def shapes(counts: Sequence[int]) -> list[tuple[int, int]]:
-    """Fewer rounds where few pods are wanted at all."""
+    """Scale down the number of rounds when few pods are requested."""
     return [(at_once, max(1, rounds * counts[-1] // 110)) for at_once, rounds in SHAPES]
 
 
@@ -157,7 +157,7 @@ async def measure(
     starts, kubelet = Starts(client, runtime, image), Kubelet(cluster)
     try:
         async with starts.watching():
-            await starts.end(await starts.run(2))  # what is only done once is done
+            await starts.end(await starts.run(2))  # Warm up.
             for at_once, rounds in shapes(counts):
                 await starts.measure(at_once, rounds, peers_s.get(at_once))
             names: list[str] = []

@@ -17,7 +17,7 @@ FULL = 5000
 
 @dataclass(frozen=True)
 class Kind:
-    """Pods of one kind; `spec` goes over the plain one."""
+    """A kind of pod. `spec` overrides fields of the default spec."""
 
     labels: Mapping[str, str] = field(default_factory=dict)
     spec: Mapping[str, Any] = field(default_factory=dict)
@@ -34,8 +34,11 @@ class Kind:
 
 @dataclass(frozen=True)
 class Case:
-    """`churn`: one such pod comes with every `every` measured ones; `hopeless`: it never fits.
-    `most`: how many measured pods a node has room for, as a mean."""
+    """A benchmark case.
+
+    One `churn` pod is created for every `every` measured pods, and never fits if `hopeless` is set.
+    `most` is the mean number of measured pods that fit on a node.
+    """
 
     name: str
     threshold: float
@@ -47,7 +50,7 @@ class Case:
     most: float = 10.0
 
     def count(self, nodes: int) -> int:
-        """Of measured pods in a whole cluster: upstream's, if so many fit."""
+        """Return the number of measured pods: upstream's count, or as many as fit."""
         return min(self.measured[1], int(self.most * nodes))
 
 

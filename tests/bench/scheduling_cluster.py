@@ -44,7 +44,7 @@ class Measured:
 
 
 class Bench:
-    """`fleets`: none, and nodes are objects that nobody keeps alive and whose pods never run."""
+    """The end-to-end benchmark. With no `fleets`, nodes are bare objects whose pods never run."""
 
     def __init__(self, cluster: Reached, nodes: int, most: int, fleets: int = 0) -> None:
         self._cluster, self._nodes, self._most, self._fleets = cluster, nodes, most, fleets
@@ -54,7 +54,7 @@ class Bench:
         self._host, self._port = str(url.hostname), int(url.port or 443)
         self._links: list[Http1] = []
         self._bare: list[str] = []
-        """Paths of nodes that nobody keeps alive."""
+        """URL paths of the nodes that exist only as objects."""
         self._made = 0
 
     async def begin(self) -> None:
@@ -71,7 +71,7 @@ class Bench:
         await self._register()
 
     async def _connect(self) -> None:
-        """Anew before each load: servers close connections that are idle."""
+        """Reconnect before each load, since servers close idle connections."""
         assert self._context is not None
         for link in self._links:
             link.close()
@@ -80,7 +80,7 @@ class Bench:
         ]
 
     async def end(self) -> None:
-        """Leaves a cluster that goes on as it was."""
+        """Clean up, leaving the cluster as it was."""
         for name in CLASSES.values():
             await self._cluster.client.delete("priorityclasses.scheduling.k8s.io", name)
         if self._bare:
@@ -144,12 +144,12 @@ class Bench:
             yield pod
 
     async def _create(self, path: str, pods: Iterable[dict[str, Any]]) -> float:
-        """Creations per second."""
+        """Create the pods and return the creation rate per second."""
         made = await run_all(self._links, (self._request("POST", path, p) for p in pods), 201)
         return made.per_s
 
     async def _bound(self, space: str, labels: str = "") -> None:
-        """Wait until no such pod is without a node."""
+        """Wait until all matching pods are bound."""
         while True:
             page = await self._cluster.client.list(
                 "pods", space, label_selector=labels, field_selector="spec.nodeName=", limit=1
@@ -160,7 +160,7 @@ class Bench:
 
     @contextlib.asynccontextmanager
     async def _namespace(self, name: str) -> AsyncIterator[str]:
-        """Its path of pods. It is empty again afterwards."""
+        """Create a namespace and yield the URL path of its pods. Delete the pods afterwards."""
         client = self._cluster.client
         made = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         await client.create("namespaces", made)
@@ -169,7 +169,7 @@ class Bench:
         path = f"/api/v1/namespaces/{name}/pods"
         yield path
         while (await client.list("pods", name, limit=1))["items"]:
-            with contextlib.suppress(ClientError):  # it gives up many pods after a minute
+            with contextlib.suppress(ClientError):  # Deleting many pods times out after a minute.
                 await client.raw("DELETE", f"{path}?gracePeriodSeconds=0")
         await client.delete("namespaces", name)
 

@@ -1,4 +1,4 @@
-"""The same cluster as for kubectl, for programs that others have written."""
+"""Provides the cluster of the kubectl tests to the tests of third-party clients."""
 
 from __future__ import annotations
 

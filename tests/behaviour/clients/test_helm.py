@@ -109,7 +109,7 @@ def test_what_stands_in_the_way_is_told(helm: Any) -> None:
 
 
 def release(name: str, revision: int, status: str) -> dict[str, Any]:
-    """A release as helm keeps it: gzipped JSON in base64, found by its labels."""
+    """Build a release Secret as Helm stores it: base64 of gzipped JSON, with Helm's labels."""
     body = {"name": name, "version": revision, "info": {"status": status}, "manifest": "---\n"}
     packed = base64.b64encode(gzip.compress(json.dumps(body).encode()))
     labels = {"name": name, "owner": "helm", "status": status, "version": str(revision)}

@@ -48,7 +48,7 @@ def gauge(limit: int) -> str:
 
 
 class Operator:
-    """One `kopf run`, and what it says."""
+    """A `kopf run` process and its output."""
 
     def __init__(self, kubectl: Any, log: Path, *args: str, **environment: str) -> None:
         self.log = log

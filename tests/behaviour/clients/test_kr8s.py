@@ -1,4 +1,4 @@
-"""kr8s, unmodified: its synchronous and its asynchronous side."""
+"""The synchronous and asynchronous APIs of an unmodified kr8s."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kr8s.asyncio.objects import ConfigMap as AsyncConfigMap  # noqa: E402
 from kr8s.objects import ConfigMap, Deployment, Pod, Service, new_class  # noqa: E402
 
 pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported")
-"""It names the newest version that was there when it was made."""
+"""kr8s warns about any Kubernetes version newer than its own release."""
 
 DEFINITION = {
     "apiVersion": "apiextensions.k8s.io/v1",

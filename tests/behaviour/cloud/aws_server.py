@@ -1,4 +1,4 @@
-"""An AWS on loopback (moto), which can refuse some requests first, as AWS does under load."""
+"""A mock AWS on loopback (moto) that can throttle requests, as AWS does under load."""
 
 from __future__ import annotations
 
@@ -22,8 +22,11 @@ ERROR = """<?xml version="1.0"?><Response><Errors><Error><Code>{}</Code>
 
 
 class AwsServer:
-    """A context. `refuse`: how many of the next requests are throttled. `errors`: the code of the
-    error that each of these actions gets."""
+    """A context manager that runs the mock.
+
+    `refuse` is the number of upcoming requests to throttle. `errors` maps actions to the error code
+    that they return.
+    """
 
     def __init__(self) -> None:
         from moto.server import DomainDispatcherApplication, create_backend_app
@@ -56,7 +59,7 @@ class AwsServer:
         return self
 
     def __exit__(self, *_: object) -> None:
-        urlopen(f"{self.url}/moto-api/reset", data=b"").close()  # it is kept by the process
+        urlopen(f"{self.url}/moto-api/reset", data=b"").close()  # moto's state is process-wide.
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
@@ -75,7 +78,7 @@ EVERYTHING = {
 
 
 class Site:
-    """A network with an instance for each node."""
+    """A VPC with one instance per node."""
 
     def __init__(self, server):
         self.server, self.ec2, self.elb = server, server.client("ec2"), server.client("elbv2")
@@ -98,7 +101,7 @@ class Site:
         return [group for group in found if group["VpcId"] == self.vpc]
 
     def left(self):
-        """What load balancers have left behind."""
+        """Return the resources that load balancers have left behind."""
         found = [getattr(self.elb, name)()[key] for name, key in EVERYTHING.items()]
         groups = self.security_groups()
         rules = [group["IpPermissions"] for group in groups if group["GroupName"] == "default"]
@@ -125,13 +128,13 @@ class Site:
         return made["Subnet"]["SubnetId"]
 
     def add_subnet_with_table(self):
-        """Every second instance is in it from now on."""
+        """Add a subnet with its own route table. Every second new instance is placed in it."""
         table = self.ec2.create_route_table(VpcId=self.vpc)["RouteTable"]["RouteTableId"]
         self.subnets.append(self._subnet("10.0.2.0/24"))
         self.ec2.associate_route_table(RouteTableId=table, SubnetId=self.subnets[1])
 
     def routes(self):
-        """To instances, in each table of the network."""
+        """Return the routes to instances in each route table of the VPC."""
         wanted = [{"Name": "vpc-id", "Values": [self.vpc]}]
         return [
             {r["DestinationCidrBlock"]: r["InstanceId"] for r in t["Routes"] if r.get("InstanceId")}
@@ -139,7 +142,7 @@ class Site:
         ]
 
     def forwards(self, instance):
-        """Whether it may have packets that are not its own."""
+        """Return whether the instance's source/destination check is disabled."""
         told = self.ec2.describe_instance_attribute(
             InstanceId=instance, Attribute="sourceDestCheck"
         )

@@ -1,4 +1,4 @@
-"""The cloud-controller-manager beside an API server, and Services for it."""
+"""Helpers that run a cloud-controller-manager against an API server and create Services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An API server, as the tests of controllers have it, and a cloud that lives in this process."""
+"""Fixtures: the API server of the controller tests, and an in-process cloud."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ sys.path.insert(0, str(Path(__file__).parent))
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch):
-    """What has failed is tried again in a moment."""
+    """Shorten the retry backoff."""
     monkeypatch.setattr(ServiceLbController, "backoff_s", (0.1, 1.0))
 
 
 @pytest.fixture
 def site(monkeypatch):
-    """An AWS on loopback, and nothing in the environment that leads to another one."""
+    """Run a mock AWS on loopback, with an environment that cannot reach the real AWS."""
     from aws_server import ENVIRONMENT, AwsServer, Site
 
     for name, value in ENVIRONMENT.items():

@@ -1,4 +1,4 @@
-"""A cloud in memory, and also an example of a provider: its module is named by the tests."""
+"""An in-memory cloud provider that tests load by module name. It also serves as an example."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from cluster.cloud.interface import CloudError, InstanceMetadata, Provider
 
 
 class SmallCloud:
-    """Instances by the name of their node; the rest is what the controllers have asked for."""
+    """Holds instances by node name, and records the controllers' requests."""
 
     def __init__(self):
         self.instances, self.shut_down = {}, set()

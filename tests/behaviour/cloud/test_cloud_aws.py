@@ -1,4 +1,4 @@
-"""The provider `aws` against an AWS on loopback."""
+"""The `aws` cloud provider against a mock AWS on loopback."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from cluster.cloud.providers.aws.ports import SCHEME
 
 
 async def start(plane, make, site, *names, refuse=0, pods=(), **settings):
-    """Nodes as kubelets register them, and the manager that initialises them. `pods`: the range of
-    each. `settings`: of the provider."""
+    """Register nodes as kubelets would, and start the manager that initializes them.
+
+    `pods` has each node's pod CIDR, and `settings` are the provider's settings.
+    """
     machines = {name: site.run(name) for name in names}
     taint = {"key": instances.UNINITIALIZED, "value": "true", "effect": "NoSchedule"}
     for number, (name, machine) in enumerate(machines.items()):

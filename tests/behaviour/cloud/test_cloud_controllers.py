@@ -26,7 +26,7 @@ def with_ingress(plane, ingress, name="web"):
 
 
 def reasons(plane, *wanted):
-    """Whether there were events for all these reasons."""
+    """Return a check that there is an event for each of these reasons."""
 
     async def check():
         found = {event["reason"] for event in await plane.items("events", "")}

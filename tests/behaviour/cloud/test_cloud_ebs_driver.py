@@ -1,4 +1,4 @@
-"""The controller service of the EBS driver, as the CSI controllers speak to it."""
+"""The EBS driver's controller service, called as the CSI controllers call it."""
 
 from __future__ import annotations
 

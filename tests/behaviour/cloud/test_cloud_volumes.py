@@ -1,4 +1,4 @@
-"""EBS volumes from a claim to the pod that uses it. A loop device stands for the attached one."""
+"""EBS volumes from claim to pod. A loop device substitutes for the attached volume."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = [
 
 @pytest.fixture
 def devices(tmp_path):
-    """The machine's, with the first that a volume gets."""
+    """Yield a device directory that contains the first device name that a volume is given."""
     folder, image = tmp_path / "dev", str(tmp_path / "image")
     folder.mkdir()
     mounting.make_image(image, 1 << 30, formatted=False)

@@ -1,4 +1,4 @@
-"""The commands that a person drives a cluster with, run for real."""
+"""Runs the real `raykube` and `kubectl` commands against a test cluster."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def stoppable(script: str) -> tuple[str, ...]:
 
 @dataclass
 class Cluster:
-    """A running cluster and the two commands that a person drives it with."""
+    """A running cluster, controlled through `raykube` and `kubectl`."""
 
     name: str
     home: str
@@ -69,7 +69,7 @@ class Cluster:
         return picture
 
     def leader(self, kind: str) -> str:
-        """The component of this kind that leads, as it says itself."""
+        """Return the component of this kind that reports itself as the leader."""
         for name, entry in self.components().items():
             leads = entry.get("facts", {}).get("leader")
             if entry["kind"] == kind and leads in (True, name):
@@ -102,7 +102,7 @@ def run(
     stdin: str = "",
     timeout_s: float,
 ) -> subprocess.CompletedProcess[str]:
-    """Run to the end; a failure shows what the command printed."""
+    """Run a command to completion. On failure, show its output."""
     done = subprocess.run(
         command, env=environment, input=stdin, capture_output=True, text=True, timeout=timeout_s
     )

@@ -1,4 +1,4 @@
-"""A whole cluster for all tests of this folder, brought up with the real command, and kubectl."""
+"""A full cluster, started with `raykube up` and shared by all tests in this directory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def cluster() -> Iterator[Cluster]:
     """3 store members, an API server, 2 schedulers and managers, 3 nodes, on Ray."""
     if not shutil.which("kubectl"):
         pytest.skip("kubectl is not on PATH: scripts/test installs it")
-    home = tempfile.mkdtemp(prefix="rk-")  # short: it holds a Unix socket
+    home = tempfile.mkdtemp(prefix="rk-")  # The path must be short: it holds a Unix socket.
     running = Cluster("test", home, f"{home}/kubeconfig")
     begun = time.monotonic()
     started = running.raykube(

@@ -1,5 +1,7 @@
-"""Every command in the code blocks of README and docs is run as it stands there, or another test
-does so. A new one fails the first test until it is in one of the two tables."""
+"""Every command in the code blocks of the README and docs is run verbatim, here or elsewhere.
+
+A new command fails the first test until it is added to one of the two tables.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ import pytest
 from cluster_commands import ROOT, Cluster, run, stoppable
 from patience import eventually, seconds, timeout
 
-# What the command prints, as a pattern. They are run in this order.
+# A pattern for each command's output. The commands run in this order.
 PRINTS = {
     "kubectl get pods": r"web-\S+ +1/1 +Running",
     "kubectl describe pod POD": "Successfully assigned default/web-",
@@ -35,7 +37,7 @@ PRINTS = {
     "raykube kill node-1 --hold 5m": "node-1 killed",
     "raykube kill node-1 --release": "node-1 is started",
 }
-# Which test runs a command like these, or why none does.
+# The test that runs each of these commands, or the reason why none does.
 ELSEWHERE = {
     "tests/behaviour/test_ray_jobs.py": [
         "ray job submit -- raykube up --ray-address auto --nodes auto",
@@ -174,7 +176,7 @@ ELSEWHERE = {
 }
 RUNS_TESTS = re.compile(r"scripts/(check|fuzz|test|vm)\b|RAYKUBE_CASES=\d+ pytest ")
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
-WORDS = {  # what a reader puts in their place
+WORDS = {  # Values for the placeholders in commands.
     "POD": "-l app=web",
     "SERVICE": "web",
     "ADDRESS": "$(kubectl get ingress web -o jsonpath='{.status.loadBalancer.ingress[0].ip}')",
@@ -182,7 +184,7 @@ WORDS = {  # what a reader puts in their place
 
 
 def shown() -> set[str]:
-    """The commands of the blocks that name no language, without the remarks beside them."""
+    """Return the commands in code blocks that have no language, without trailing comments."""
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
     blocks = [block for page in pages for block in BLOCK.findall(page.read_text())]
     lines = [line for language, text in blocks if not language for line in text.splitlines()]
@@ -201,7 +203,7 @@ def test_every_command_of_the_docs_is_run_by_a_test() -> None:
 def shell(
     cluster: Cluster, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Callable[[str], CompletedProcess[str]]]:
-    """Runs a command for somebody whose cluster has a Deployment named `web`."""
+    """Yield a function that runs a command against a cluster with a Deployment named `web`."""
     folder = tmp_path_factory.mktemp("reader")
     environment = {
         **os.environ,

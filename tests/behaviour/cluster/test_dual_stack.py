@@ -1,4 +1,4 @@
-"""A whole cluster with both IP families: pods, Services, their names, and web traffic."""
+"""A full dual-stack cluster: pods, Services, DNS and web traffic."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ ip link set rktest0 up
 {inside} ip addr add fd00:51::2/64 dev eth0 nodad
 {inside} ip link set eth0 up
 """
-"""Between the machine and another one, which has the addresses of the pool in its network."""
+"""Sets up the link to a neighbouring host whose network contains the load balancer pool."""
 GET = """
 import socket, sys
 with socket.create_connection((sys.argv[1], 80), float(sys.argv[2])) as client:
@@ -74,7 +74,7 @@ for server in sys.argv[1:]:
 
 @pytest.fixture(scope="module")
 def neighbour() -> Iterator[list[str]]:
-    """What to put before a command that is to run on another machine of the network."""
+    """Yield the prefix that runs a command on a neighbouring host."""
     with subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec cat"],
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as machine:  # fmt: skip
         assert machine.stdout is not None
@@ -131,7 +131,7 @@ def test_an_ingress_is_served_at_an_address_of_each_family(both: Cluster) -> Non
 
 
 def balanced(cluster: Cluster, kind: str, name: str) -> list[str]:
-    """Where it is reached, once there are two addresses."""
+    """Wait until the object has two load balancer addresses, and return them."""
 
     def told() -> list[str]:
         balancer = cluster.get(kind, name)["status"]["loadBalancer"]
@@ -144,7 +144,7 @@ def balanced(cluster: Cluster, kind: str, name: str) -> list[str]:
 
 
 def page(address: str, host: str = "") -> str:
-    """What the machine gets there; "" if it gets nothing."""
+    """Fetch a page from the host's network. Return "" on failure."""
     connection = http.client.HTTPConnection(address, 80, timeout=seconds(5))
     try:
         connection.request("GET", "/", headers={"Host": host or "web"})
@@ -181,6 +181,6 @@ def run(cluster: Cluster, name: str, node: str, script: str) -> None:
 
 
 def ask(cluster: Cluster, family: str) -> subprocess.CompletedProcess[str]:
-    """For the Service's page, which comes after its address."""
+    """Resolve the Service and fetch its page from the client pod."""
     asked = (sys.executable, "-c", READ, family, str(seconds(5)))
     return cluster.kubectl("exec", "client", "--", *asked, check=False)

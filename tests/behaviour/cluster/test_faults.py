@@ -1,4 +1,4 @@
-"""A cluster whose parts are killed goes on, and loses nothing that it acknowledged."""
+"""A cluster survives killed components and loses no acknowledged write."""
 
 from __future__ import annotations
 
@@ -258,7 +258,7 @@ def test_a_stress_test_tells_how_the_cluster_did_and_leaves_nothing(cluster, tmp
     (file := tmp_path / "harmless.yaml").write_text(HEAD + HARMLESS)
     words = ("--nodes=3", "--pods=20", "--churn=5/s", "--watchers=2", "--duration=3s")
     done = cluster.raykube("stress", *words, f"--faults={file}", "-o", "json", check=False)
-    result = json.loads(done.stdout)  # its verdict depends on the machine's speed
+    result = json.loads(done.stdout)  # The verdict depends on the host's speed.
     figures, (fault,) = result["figures"], result["faults"]
     assert (len(fault["targets"]), figures["lostWrites"]) == (3, 0), done.stdout
     assert figures["podsStarted"] >= 20, done.stdout

@@ -1,4 +1,4 @@
-"""What a person does with kubectl, against a whole cluster."""
+"""Everyday kubectl commands against a full cluster."""
 
 from __future__ import annotations
 
@@ -259,7 +259,7 @@ def test_deleting_a_namespace_removes_what_is_in_it(cluster):
 
 
 def test_a_pod_reaches_the_api_as_its_service_account(cluster):
-    """By the official client's in-cluster config, unmodified."""
+    """Uses the in-cluster config of the unmodified official client."""
     program = (
         "from kubernetes import client, config; config.load_incluster_config();"
         "me = client.AuthenticationV1Api().create_self_subject_review({});"

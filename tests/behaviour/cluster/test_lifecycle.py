@@ -1,4 +1,4 @@
-"""`raykube up` and `down` themselves: side by side, failing, and leaving nothing behind."""
+"""`raykube up` and `down`: concurrent clusters, failed starts and complete cleanup."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from actors.hosts import ray_head
 
 @pytest.fixture
 def small(cluster, tmp_path):
-    """A second cluster's commands, in the same home; it is not up yet."""
+    """Yield the commands for a second cluster in the same home directory, not started yet."""
     second = Cluster("second", cluster.home, str(tmp_path / "config"))
     yield second
     second.raykube("down", check=False)
 
 
 def processes_naming(text: str) -> list[str]:
-    """Command lines and environments of live processes that name a folder."""
+    """Return the live processes whose command line or environment contains `text`."""
     found = []
     for pid in filter(str.isdigit, os.listdir("/proc")):
         try:
@@ -39,7 +39,7 @@ def processes_naming(text: str) -> list[str]:
 
 
 def kept_logs(failed: subprocess.CompletedProcess[str]) -> Path:
-    """Where a start that failed says that it left its logs."""
+    """Return the log directory that a failed start reported."""
     return Path(failed.stderr.partition("the logs are in ")[2].split()[0])
 
 
@@ -50,7 +50,7 @@ def up(cluster: Cluster, *options: str, check: bool = True):
 
 
 ON_ITS_NODE = '--overrides={"spec": {"nodeName": "node-0", "terminationGracePeriodSeconds": 1}}'
-"""The backup knows the nodes of the other cluster too."""
+"""Pins a pod, because the backup also contains the other cluster's nodes."""
 
 
 def test_a_second_cluster_starts_from_a_backup_is_upgraded_and_leaves_nothing(
@@ -117,7 +117,7 @@ def test_a_start_that_takes_too_long_is_undone(small):
 
 @pytest.mark.more
 def test_a_cluster_can_live_on_a_ray_cluster_that_is_there(small, tmp_path, monkeypatch):
-    """Somebody's Ray: it must be as it was when the cluster is down again."""
+    """An external Ray cluster must be unchanged after the cluster is deleted."""
     monkeypatch.setenv("RAYKUBE_RAY", "full")
     folder = tmp_path / "ray"
     (folder / "logs").mkdir(parents=True)

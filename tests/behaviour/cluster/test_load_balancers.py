@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer in a cluster on one machine."""
+"""Services of type LoadBalancer in a single-host cluster."""
 
 from __future__ import annotations
 

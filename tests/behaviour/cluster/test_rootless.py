@@ -1,4 +1,4 @@
-"""A cluster of an ordinary user, who has nothing but Python and the checkout."""
+"""A cluster run by a non-root user who has only Python and the checkout."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ print(urllib.request.urlopen("http://web/").status)
 
 
 def processes_of(home: str) -> list[str]:
-    """Command lines of all that was started with this home."""
+    """Return the command lines of all processes that have this home directory."""
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):

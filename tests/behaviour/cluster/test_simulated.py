@@ -1,4 +1,4 @@
-"""Simulated nodes of a whole cluster, by the commands that people use."""
+"""Simulated nodes in a full cluster, managed through the command line."""
 
 from __future__ import annotations
 
@@ -18,8 +18,7 @@ TOLERATION = (
 
 @pytest.fixture
 def simulated(cluster: Any) -> Iterator[list[str]]:
-    """Names of simulated nodes, which pods of other tests keep away from. The cluster was started
-    without anything that simulates nodes."""
+    """Add tainted simulated nodes to a cluster that has no fleet yet, and yield their names."""
     cluster.raykube(
         "nodes", "simulate", "6", "--zones", "a,b", "--cpu", "2", "--taint",
         "--behaviour", "{logs: {lines: [hello]}}",

@@ -1,4 +1,6 @@
-"""Clusters that stop and start: by hand, by a power cut, and folders of released versions."""
+"""Restarting clusters: after a stop, after a power failure, and from older releases'
+directories.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +18,10 @@ from patience import eventually, seconds
 from actors.hosts import ray_head
 
 FOLDERS = sorted((Path(__file__).parent / "folders").glob("format-*.tar.xz"))
-"""Each made by the first release that wrote its format, with one application and one of everything
-that a cluster keeps; its processes were killed and its logs taken out."""
+"""One archive per directory format, written by the first release with that format. Each has one
+application and an example of everything that a cluster persists. Its processes were killed and its
+logs removed.
+"""
 STOPPED = 6
 WAIT = f"--wait={seconds(120):.0f}s"
 
@@ -26,7 +30,7 @@ WAIT = f"--wait={seconds(120):.0f}s"
 def released(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
-    """Started from a folder whose cluster was never stopped: it lost its power."""
+    """Start a cluster from a directory that was left by a power failure."""
     if os.geteuid() != 0:
         pytest.skip("the folders are those of clusters that root ran")
     folder = tmp_path_factory.mktemp("released")
@@ -49,11 +53,11 @@ def page(cluster: Cluster) -> str:
 
 
 def power_cut(cluster: Cluster) -> None:
-    """Every process of the control plane and of the nodes at once."""
+    """Kill all control plane and node processes at once."""
     head = ray_head.load(str(cluster.folder))
     assert head is not None
     for pid in ray_head.processes(head):
-        with contextlib.suppress(ProcessLookupError):  # it went with one before
+        with contextlib.suppress(ProcessLookupError):  # It died with an earlier process.
             os.kill(pid, signal.SIGKILL)
 
 
@@ -72,7 +76,7 @@ def test_a_folder_of_a_released_version_starts_with_all_that_it_has(released: Cl
 
 
 def test_a_cluster_that_was_stopped_or_lost_its_power_comes_back_whole(released: Cluster) -> None:
-    """It has come back from a power cut: see `released`."""
+    """The cluster has already recovered from a power failure: see `released`."""
     kept = released.get("secret", "word")
     assert "running already" in released.raykube("start", WAIT).stderr
     released.raykube("stop")
@@ -86,7 +90,7 @@ def test_a_cluster_that_was_stopped_or_lost_its_power_comes_back_whole(released:
     assert page(released) == "kept note\n"
 
 
-@pytest.mark.more  # `released` has come back from one
+@pytest.mark.more  # The `released` fixture already covers one power failure.
 def test_a_cluster_survives_a_power_cut_while_it_runs(released: Cluster) -> None:
     released.kubectl("create", "configmap", "written-last")
     power_cut(released)

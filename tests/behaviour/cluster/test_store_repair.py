@@ -1,4 +1,4 @@
-"""A member whose log is damaged: refused, and healed from the others; nothing is lost."""
+"""A member with a corrupt log refuses to start and is repaired from its peers without loss."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_member_with_a_damaged_log_is_refused_and_replaced(cluster: Any, names
         cluster.raykube("kill", victim)
         eventually(lambda: _voters(cluster) == 3 and [*folder.parent.glob("*.replaced-*")])
         assert "not a torn write" in cluster.raykube("logs", victim).stdout
-        damage(folder)  # so soon after the first time it is left to a person
+        damage(folder)  # A second corruption this soon is not repaired automatically.
         cluster.raykube("kill", victim)
         said = eventually(lambda: _refusal(cluster, victim), "the damage is told")
         assert f"raykube store replace-member {victim}" in said
@@ -102,7 +102,7 @@ def _refusal(cluster: Any, victim: str) -> str:
 
 
 def _hashes(cluster: Any) -> int:
-    """How many different states the members have, at a revision that all of them hold."""
+    """Count the members' distinct state hashes at a revision that all of them have."""
     places = json.loads((cluster.folder / "store-members").read_text())
     pki = cluster.folder / "pki"
     tls = {

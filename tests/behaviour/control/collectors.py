@@ -21,7 +21,7 @@ HOST = "127.77.9.1"
 
 
 class Collector:
-    """Runs within the block. `config`: what stands in prometheus.yml."""
+    """A collector that runs for the duration of a block. `config` is its prometheus.yml."""
 
     program: str
     port: int
@@ -51,7 +51,7 @@ class Collector:
             await self.process.wait()
 
     async def answers(self):
-        """Whether it is ready; fails the test if it has ended."""
+        """Return whether the collector is ready. Fails the test if it has exited."""
         assert self.process.returncode is None, (self.folder / "log").read_text()
         try:
             return (await self._get("/-/ready"))[0] == 200
@@ -59,7 +59,7 @@ class Collector:
             return False
 
     async def query(self, text):
-        """[(labels, value)] of an instant query. Ask for few: only 10 KiB are read."""
+        """Return [(labels, value)] for an instant query. Only 10 KiB of the response are read."""
         _, body = await self._get("/api/v1/query?" + urlencode({"query": text}))
         found = json.loads(body)
         assert found["status"] == "success", found
@@ -72,7 +72,7 @@ class Collector:
 
 
 class Prometheus(Collector):
-    """Takes what is written to it."""
+    """Receives metrics through remote write."""
 
     program, port = "prometheus", 9090
 
@@ -86,7 +86,7 @@ class Prometheus(Collector):
 
 
 class VictoriaMetrics(Collector):
-    """Finds and scrapes."""
+    """Discovers and scrapes targets."""
 
     program, port = "victoria-metrics", 8428
 
@@ -95,7 +95,7 @@ class VictoriaMetrics(Collector):
             f"-promscrape.config={config_path}",
             f"-storageDataPath={self.folder}/data",
             f"-httpListenAddr={HOST}:{self.port}",
-            "-search.latencyOffset=0s",  # tell what was scraped just now
+            "-search.latencyOffset=0s",  # Include the latest samples in queries.
             "-search.disableCache",
             "-promscrape.kubernetesSDCheckInterval=1s",
         )

@@ -1,4 +1,4 @@
-"""An API server over a store in memory, clients for it, and a stand-in for kubelets."""
+"""Fixtures: an API server on an in-memory store, its clients, and a fake kubelet."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ from raftstore.testing import MemoryStore
 
 
 class WithoutTls(SystemNetwork):
-    """Listens at a second port too, without TLS. Each controller has connections of its own, whose
-    handshakes took half the time of these tests."""
+    """A network that also listens on a plain HTTP port.
+
+    Each controller has its own connections, whose TLS handshakes took half the time of these tests.
+    """
 
     async def listen(self, host, port, factory, *, tls=None, reuse_port=False):
         self.plain = await super().listen(host, 0, factory)
@@ -36,7 +38,7 @@ class WithoutTls(SystemNetwork):
 
 
 class Plane:
-    """One API server and whatever was started against it."""
+    """An API server and the components started against it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -49,7 +51,7 @@ class Plane:
         self.store = MemoryStore()
 
     def identity(self, user, groups=(), names=(), authority=None):
-        """Paths of a certificate's files."""
+        """Issue a certificate and return the paths of its files."""
         authority = authority or self.authority
         pair = authority.issue(user, list(groups), names=list(names))
         paths = {}
@@ -62,7 +64,7 @@ class Plane:
 
     @property
     def account_key(self):
-        """The file of the key that signs service accounts' tokens."""
+        """Return the path of the key that signs service account tokens."""
         path = self.folder / "service-account.key"
         if not path.exists():
             path.write_bytes(jwt.new_signing_key())
@@ -70,7 +72,7 @@ class Plane:
 
     @property
     def request_header(self):
-        """How extensions know the API server as a front proxy."""
+        """Return the settings with which extension servers authenticate the front proxy."""
         files = self.identity("front-proxy-client", authority=self.front)
         return {"ca": files["ca"], "allowed_names": ["front-proxy-client"]}
 
@@ -93,7 +95,7 @@ class Plane:
             "token_file": str(tokens),
             "request_header": self.request_header,
             "proxy_client": self.identity("front-proxy-client", authority=self.front),
-            # nodes of tests are ready from the start, with or without a controller that says so
+            # Test nodes are ready from the start, with or without the node lifecycle controller.
             "disable_admission_plugins": ["TaintNodesByCondition"],
         }
         self.network = WithoutTls()
@@ -131,7 +133,7 @@ class Plane:
         return scheduler
 
     async def fleet(self, name="fleet-0", *, tls=False, **config):
-        """Simulated nodes; `nodes` makes some."""
+        """Start a fleet. Use `nodes` to add simulated nodes to it."""
         fleet = Fleet()
         given = {"name": name, "client": self.client_config, "address": "127.0.0.1", **config}
         if tls:
@@ -141,7 +143,7 @@ class Plane:
         return fleet
 
     async def nodes(self, count, model=None, fleets=("fleet-0",)):
-        """Names of new simulated nodes, once they are Ready."""
+        """Create simulated nodes, wait until they are Ready and return their names."""
         names = await register(self.client, count, model or Model(), fleets=fleets)
 
         async def ready():
@@ -172,7 +174,7 @@ class Plane:
         await server.stop()
 
     async def kubectl(self, *arguments):
-        """Run the real kubectl as an administrator; its output, once it has succeeded."""
+        """Run kubectl as an administrator, assert that it succeeds and return its output."""
         program = shutil.which("kubectl")
         if program is None:
             pytest.skip("kubectl is not on PATH: scripts/test installs it")
@@ -198,7 +200,7 @@ class Plane:
         return listed["items"]
 
     async def until(self, check):
-        """Wait until `await check()` is true, and return what it gave."""
+        """Wait until `await check()` is true, and return its result."""
         return await comes_true(check)
 
     async def gone(self, resource, name, namespace="default"):
@@ -219,7 +221,9 @@ class Plane:
 
 
 class Kubelet:
-    """Gives pods a node, an address and a Ready status, and ends those that are deleted."""
+    """A fake kubelet that gives pods a node, an address and a Ready status, and finishes
+    deletions.
+    """
 
     def __init__(self, plane, *, ready=lambda pod: True, bind=True):
         self.plane = plane

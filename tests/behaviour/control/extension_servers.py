@@ -1,4 +1,4 @@
-"""Other API servers behind the one of a test, each in a process of its own."""
+"""Aggregated API servers for tests, each in its own process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ API_SERVICES = "apiservices.apiregistration.k8s.io"
 
 
 class Extension:
-    """Registered and available within the block. `served`: group -> version."""
+    """A server that is registered and available during a block. `served` maps groups to
+    versions.
+    """
 
     def __init__(self, plane, program, served, **config):
         self.plane, self.program, self.served, self.config = plane, program, served, config
@@ -33,7 +35,7 @@ class Extension:
         await self.stop()
 
     async def start(self):
-        """On the same port as before, if there was one."""
+        """Start the server, on its previous port if it had one."""
         path = self.plane.folder / f"{self.program}.json"
         path.write_text(json.dumps({**self.tls, "port": self.port, **self.config}))
         program = str(PROGRAMS / f"{self.program}.py")

@@ -1,4 +1,4 @@
-"""A real kubelet with real processes, beside the control plane of a test."""
+"""A real kubelet that runs real processes, for a test's control plane."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NODE_IP = "127.77.1.1"
 
 @contextlib.asynccontextmanager
 async def kubelet(plane, **config):
-    """The node n1."""
+    """Run the kubelet of node n1."""
     data_dir = str(plane.folder / "node")
     started = Kubelet()
     client = {"servers": [plane.url], **plane.identity("system:node:n1", ["system:nodes"])}

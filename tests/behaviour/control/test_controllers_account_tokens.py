@@ -1,4 +1,4 @@
-"""Secrets that ask for a service account's token, the old way."""
+"""Legacy Secret-based service account tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Namespaces and owners, where other API servers serve a part of what they are about."""
+"""Namespace deletion and garbage collection with resources of aggregated API servers."""
 
 from __future__ import annotations
 
@@ -71,7 +71,8 @@ def test_a_namespace_waits_for_a_server_that_is_gone_and_says_so(control_plane):
             assert condition["reason"] == "DiscoveryFailed"
             stale = f"stale GroupVersion discovery: {GROUP}/{VERSION}"
             assert condition["message"].endswith(f"{GROUP}/{VERSION}: {stale}")
-            await plane.gone("configmaps", "c", "doomed")  # what others serve does not wait
+            # Resources of other servers are deleted without waiting.
+            await plane.gone("configmaps", "c", "doomed")
             await other.start()
             await plane.gone("namespaces", "doomed", "")
 

@@ -1,4 +1,4 @@
-"""Which volumes are attached where: nodes and drivers are plain objects, the test is the driver."""
+"""The attach/detach controller. Nodes and drivers are plain objects; the test plays the driver."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def attached_to(plane, *nodes):
 
 
 async def acknowledge(plane, attachment):
-    """What the driver does when it has attached."""
+    """Mark an attachment as attached, as the driver would."""
     new = {**attachment, "status": {"attached": True}}
     await plane.client.update(ATTACHMENTS, new, subresource="status")
 

@@ -7,7 +7,7 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 class Load:
-    """Metrics as a test sets them: the CPU of each pod in thousandths; None: no metrics."""
+    """Fake metrics: each pod's CPU usage in millicores, or None for no metrics."""
 
     def __init__(self, plane, milli):
         self.plane, self.milli = plane, milli
@@ -42,7 +42,7 @@ def make_loaded(make):
 
 
 async def start_pods(plane):
-    """Upstream looks at startTime, which kubelets write."""
+    """Run pods with a startTime, which kubelets set and upstream's autoscaler reads."""
     await plane.run_pods()
     given = plane.kubelet._status
 

@@ -1,4 +1,4 @@
-"""Controllers whose cache stands still while pods change."""
+"""Controllers whose cache is stale while pods change."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from cluster.machinery import meta
 
 @contextlib.asynccontextmanager
 async def unseen(plane, kind, resource, owner, change, pods):
-    """What happens meanwhile comes after the controller has made its pods and seen the change,
-    and before it acts on that."""
+    """Change the pods after the controller has seen its owner change, but before it acts on
+    that.
+    """
     owner = await plane.client.create(resource, owner)
     informers = Informers(plane.client)
     controller = kind(Context(plane.client, plane.seams, informers))

@@ -1,4 +1,4 @@
-"""Certificate requests, from a key to a certificate that the API server knows its user by."""
+"""CertificateSigningRequests, from a key to a certificate that the API server accepts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Autoscaling and disruption budgets of a kind that only a CustomResourceDefinition knows."""
+"""Autoscaling and disruption budgets for a custom resource."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def definition(scaled=True):
 
 
 async def start(plane, make, replicas, *, scaled=True, **manager):
-    """A Ring with as many ready pods as it asks for; it is its own operator that never acts."""
+    """Create a Ring with its desired number of ready pods. No operator reconciles it."""
     await plane.manager(node_grace_s=3600, **manager)
     await plane.run_pods()
     await plane.client.create("nodes", make.node("n1"))
@@ -111,7 +111,7 @@ def test_a_budget_over_pods_of_a_kind_without_a_scale_allows_nothing_and_says_wh
 
 
 class Busy:
-    """Every pod uses 90 thousandths of a CPU."""
+    """Every pod uses 90 millicores."""
 
     def __init__(self):
         self.plane = None

@@ -17,7 +17,7 @@ def make_job(name="work", **spec):
 
 
 async def end_pod(plane, pod, code=0):
-    """What a kubelet writes when the only container has ended."""
+    """Write the status that a kubelet reports when a pod's only container has exited."""
     phase = "Failed" if code else "Succeeded"
     now = meta.format_time(plane.seams.clock.wall())
     ended = {"exitCode": code, "finishedAt": now, "startedAt": now, "reason": "Ended"}

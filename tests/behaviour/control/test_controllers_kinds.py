@@ -20,7 +20,7 @@ NODES = 3
 
 
 def manifest(kind, name="web"):
-    """Three pods of that kind (a DaemonSet: one on each of the three nodes)."""
+    """Return a workload of this kind with three pods (for a DaemonSet, one on each node)."""
     return copy.deepcopy(MAKERS[kind](name))
 
 
@@ -75,7 +75,7 @@ MAKERS = {
 
 
 def each(kinds, usual):
-    """All of them. But for the usual ones they are `more`: their controllers have own tests."""
+    """Parametrize over all kinds, marking all but `usual` as `more`: they have their own tests."""
     return [kind if kind in usual else pytest.param(kind, marks=pytest.mark.more) for kind in kinds]
 
 
@@ -125,7 +125,7 @@ class Fleet:
         return await self.plane.until(all_run)
 
     async def running_elsewhere(self, count, image, victim):
-        """As many as asked for run on other nodes; those of the dead one cannot be asked to end."""
+        """Wait for `count` pods on other nodes. Pods on the dead node cannot be stopped."""
 
         async def enough():
             pods = [p for p in await self.pods() if p["spec"].get("nodeName") != victim]
@@ -142,7 +142,7 @@ class Fleet:
 
 
 def _ignore(node, container):
-    """Nobody counts containers here."""
+    """Ignore container starts, which these tests do not count."""
 
 
 def _going(pod):
@@ -221,7 +221,7 @@ def test_a_job_is_suspended_resumed_and_made_narrower(fleet):
     "kind", each([kind for kind in MAKERS if kind != "cronjob"], ["deployment", "job"])
 )
 def test_a_workload_is_deleted_with_each_propagation_policy(fleet, kind):
-    """Orphans stay, and are taken by the next owner that asks for such pods (not by a Job)."""
+    """Orphaned pods stay and are adopted by the next matching owner, unless that is a Job."""
 
     async def test(fleet):
         names = [f"w{cascade[:2]}" for cascade in CASCADES]
@@ -273,8 +273,10 @@ def test_jobs_of_a_cronjob_go_with_it_or_stay(fleet):
 
 @pytest.mark.parametrize("kind", each(MAKERS, ["deployment", "statefulset"]))
 def test_a_node_that_dies_in_the_middle_holds_up_no_workload(fleet, kind):
-    """In the middle of an update where there are updates, else of the first start. The node never
-    comes back: an administrator deletes it, and then even identities are free again."""
+    """The node dies during an update, or during the first start for kinds without updates.
+
+    It never returns. An administrator deletes it, which also frees StatefulSet pod names.
+    """
 
     async def test(fleet):
         await fleet.apply(_job("web", 3) if kind == "job" else manifest(kind))
@@ -306,7 +308,7 @@ def test_a_node_that_dies_in_the_middle_holds_up_no_workload(fleet, kind):
 
 
 async def _victim(fleet):
-    """A node that has a pod by now."""
+    """Return a node that already has a pod."""
 
     async def has_pod():
         nodes = [p["spec"].get("nodeName") for p in await fleet.pods()]

@@ -1,4 +1,4 @@
-"""Nodes get networks for their pods."""
+"""Allocation of pod CIDRs to nodes."""
 
 NETWORKS = {"cluster_cidrs": ["10.8.0.0/30", "fd00:8::/62"], "mask_sizes": {"4": 32, "6": 64}}
 

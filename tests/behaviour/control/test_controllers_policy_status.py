@@ -1,4 +1,4 @@
-"""What a ValidatingAdmissionPolicy's status says of its expressions."""
+"""Type checking results in the status of a ValidatingAdmissionPolicy."""
 
 POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 

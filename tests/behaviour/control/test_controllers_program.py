@@ -1,4 +1,4 @@
-"""A controller of one's own, as a program: the one in examples/, with the real kubectl."""
+"""A custom controller as a standalone program: the one in examples/, with the real kubectl."""
 
 from __future__ import annotations
 

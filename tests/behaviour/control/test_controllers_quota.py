@@ -1,4 +1,4 @@
-"""The quota controller repairs what writes alone could not tell."""
+"""The quota controller corrects usage that admission alone cannot track."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""ResourceClaims that pods bring with them, and whom claims are reserved for."""
+"""ResourceClaims generated for pods, and the reservations of claims."""
 
 from cluster.controllers.workloads.resource_claims import (
     CLAIMS,

@@ -1,4 +1,4 @@
-"""ServiceCIDRs come into use and are let go of."""
+"""ServiceCIDRs become ready and are released."""
 
 import pytest
 

@@ -63,7 +63,7 @@ def image(value):
 
 
 def record(plane):
-    """Names of pods in the order in which they were first seen and gone."""
+    """Record the order in which pods appear and disappear."""
     seen = []
 
     def watch(kind, old, new):

@@ -1,4 +1,4 @@
-"""Bootstrap tokens sign and end; legacy tokens that nobody uses are taken away."""
+"""Signing and expiry of bootstrap tokens, and cleanup of unused legacy tokens."""
 
 import base64
 import datetime
@@ -107,7 +107,7 @@ def test_a_legacy_token_is_noted_when_used_and_taken_away_when_not(control_plane
             return (found["metadata"].get("labels") or {}).get(legacy_tokens.LAST_USED)
 
         assert await plane.until(noted) == today
-        # what accounts do not list was made by hand: it stays; the other one is used no more
+        # A token that no account lists was created manually and stays. The other one is unused.
         listed = {"secrets": [{"name": "old"}]}
         await plane.client.patch("serviceaccounts", "robot", listed, "default")
         long_ago = {"metadata": {"labels": {legacy_tokens.LAST_USED: "2020-01-01"}}}

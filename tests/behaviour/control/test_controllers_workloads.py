@@ -270,7 +270,7 @@ def test_endpoints_and_slices_follow_ready_pods(control_plane, make):
 
 
 def owner(kind, version, name, **spec):
-    """Of pods that are labelled with its name."""
+    """Build a workload whose pods are labelled with its name."""
     template = {
         "metadata": {"labels": {"app": name}},
         "spec": {"containers": [{"name": "c", "image": "i"}]},

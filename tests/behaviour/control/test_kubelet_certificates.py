@@ -50,7 +50,7 @@ def test_a_client_certificate_is_renewed_and_connections_move_over(control_plane
             used.put_nowait(pair)
 
         rotated = Rotation(client, plane.seams, file, rotation.client("n1"), use)
-        task = asyncio.create_task(rotated.run())  # 92 % of its life are over: it is due
+        task = asyncio.create_task(rotated.run())  # At 92% of its lifetime it is due.
         pair = await used.get()
         assert pair.ends_s > file.current().begins_s + 300 * 86400
         assert file.current() == pair

@@ -41,7 +41,7 @@ spec:
   version: v1beta1
   versionPriority: 100
 """
-"""What the manifest of upstream's metrics-server has in common with ours."""
+"""The objects that upstream's metrics-server manifest shares with ours."""
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 BUSY = "while :; do i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; sleep 0.05; done"
 
@@ -62,7 +62,7 @@ async def metrics_server(plane):
 
 @contextlib.asynccontextmanager
 async def node(plane):
-    """A kubelet with real processes, and the metrics server that asks it."""
+    """Run a real kubelet and the metrics server that scrapes it."""
     async with kubelet(plane), metrics_server(plane) as server:
         yield server
 
@@ -72,7 +72,7 @@ async def available(plane):
 
 
 async def told(plane, plural):
-    """What there is; a node is measured twice before it is told, a new container once."""
+    """Return the current metrics. A node appears after two scrapes, a new container after one."""
     answer = await plane.client.raw("GET", f"/apis/metrics.k8s.io/v1beta1/{plural}")
     return json.loads(answer.body).get("items") if answer.status == 200 else None
 
@@ -127,7 +127,7 @@ def test_kubectl_top_tells_what_busy_containers_use_and_the_autoscaler_follows(c
             assert lines[0].split() == ["POD", "NAME", "CPU(cores)", "MEMORY(bytes)"]
             words = lines[1].split()
             assert words[1] == "c"
-            assert int(words[2].removesuffix("m")) > 25  # more than half of what it asks for
+            assert int(words[2].removesuffix("m")) > 25  # More than half of its request.
             addon = plane.folder / "addon.yaml"
             addon.write_text(ADDON)
             await plane.kubectl("apply", "-f", str(addon))
@@ -191,7 +191,7 @@ def test_simulated_pods_use_what_their_annotation_says_and_are_scaled_by_it(cont
                 nodes = json.loads(answer.body).get("items") or ()
                 return sorted(round(parse(n["usage"]["cpu"]) / 10**6) for n in nodes)
 
-            async def all_know():  # the pod may have come between two measurements
+            async def all_know():  # The pod may have started between two scrapes.
                 return await used_by_nodes() == [0, 0, 500]
 
             await plane.until(all_know)

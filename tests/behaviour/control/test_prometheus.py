@@ -1,4 +1,4 @@
-"""Metrics of the cluster in the hands of others: found and scraped, or shipped by the nodes."""
+"""Cluster metrics in third-party collectors: discovered and scraped, or pushed by the nodes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ http.server.HTTPServer((os.environ["POD_IP"], 8080), Page).serve_forever()
 
 
 def shop():
-    """A pod that tells a metric of its own, annotated as is usual."""
+    """Build a pod that exposes a custom metric and has the usual scrape annotations."""
     address = {"fieldRef": {"fieldPath": "status.podIP"}}
     container = {
         "name": "shop",
@@ -45,7 +45,7 @@ def shop():
 
 
 async def account(plane):
-    """Files of the service account that the example makes: (CA, token)."""
+    """Create the example's service account and return the paths of its CA and token."""
     await plane.kubectl("apply", "-f", str(EXAMPLE / "reader.yaml"))
     path = plane.folder / "prometheus.token"
     path.write_text(await plane.kubectl("create", "token", "prometheus"))
@@ -53,7 +53,7 @@ async def account(plane):
 
 
 def discovery(plane, ca, token):
-    """The example, from outside the cluster."""
+    """Adapt the example's scrape config for use from outside the cluster."""
     text = (EXAMPLE / "prometheus.yml").read_text()
     text = text.replace(f"{IN_POD}/ca.crt", ca).replace(f"{IN_POD}/token", token)
     config = yaml.safe_load(text.replace("15s", "1s"))
@@ -156,7 +156,8 @@ def test_metrics_that_a_node_ships_are_in_prometheus(control_plane):
         url = f"{receiver.url}/api/v1/write"
         wanted = {"url": url, "format": "remote_write", "period_s": 0.5}
         await plane.manager()
-        async with kubelet(plane, ship_metrics=wanted), receiver:  # it waits for who comes later
+        # The kubelet starts before the receiver.
+        async with kubelet(plane, ship_metrics=wanted), receiver:
             await plane.client.create("pods", shop())
             await plane.until(receiver.answers)
 

@@ -1,4 +1,4 @@
-"""Schedulers as people configure them: names, extenders, groups of pods, plugins of their own."""
+"""Scheduler configuration: scheduler names, extenders, pod groups and custom plugins."""
 
 from __future__ import annotations
 
@@ -80,8 +80,10 @@ def test_a_scheduler_learns_that_another_has_bound_to_the_node(control_plane, ma
 
 
 class ExtenderServer:
-    """Lets only n1 and n2 through, likes n2, says no to pods that are named `no`, and lets nobody
-    be preempted on n1."""
+    """An extender that allows only n1 and n2, and prefers n2.
+
+    It rejects pods named `no` and forbids preemption on n1.
+    """
 
     def __init__(self):
         self.asked = Counter()
@@ -117,7 +119,7 @@ class ExtenderServer:
         return {"NodeNames": left, "FailedNodes": {}}
 
     def _victims(self, given):
-        """By uid, whether it was told pods or only their uids; n1 is left out."""
+        """Return the victims by UID, given either pods or UIDs, and omit n1."""
         if (known := given.get("NodeNameToMetaVictims")) is None:
             known = {
                 node: {**each, "Pods": [{"UID": p["metadata"]["uid"]} for p in each["Pods"]]}
@@ -300,7 +302,7 @@ def test_plugins_of_users_take_part_and_a_broken_one_stops_no_others(control_pla
 
 
 def test_a_group_goes_on_when_the_binding_of_one_of_its_pods_fails(control_plane, make, plugins):
-    """What is bound stays: a binding cannot be taken back, only the pod can be deleted."""
+    """Bound pods stay: a binding cannot be undone except by deleting the pod."""
 
     async def test(plane):
         binds = {"disabled": [{"name": "*"}], "enabled": [{"name": "FailsOnce"}]}

@@ -9,7 +9,6 @@ import pytest
 from cluster.machinery import meta
 
 ZONE = "topology.kubernetes.io/zone"
-"""A busy machine may take long to schedule a pod."""
 
 
 async def node_of(plane, name):
@@ -44,7 +43,7 @@ def near(app, key):
 
 
 def test_each_plugin_decides_through_the_api(control_plane, make):
-    """What every pod asks for leaves it one node, or none with a reason."""
+    """Each pod's requirements leave it exactly one node, or none and a reason."""
 
     async def test(plane):
         await add_nodes(plane, make, 3)
@@ -226,7 +225,7 @@ def test_claims_that_wait_get_volumes_where_their_pods_go(control_plane, make):
 
 
 def bound_pair(name, modes, labels=None, **spec):
-    """A claim and a volume that name one another: the volume controller binds them."""
+    """Build a claim and a volume that refer to each other, for the volume controller to bind."""
     both = {"storageClassName": "", "accessModes": modes}
     claim = {
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""What earlier versions stored, found in the store by today's control plane."""
+"""The current control plane reads objects that earlier versions stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Endpoints of a Service that keeps its clients to their zones."""
+"""Topology hints on the endpoints of a Service that keeps traffic within a zone."""
 
 from __future__ import annotations
 

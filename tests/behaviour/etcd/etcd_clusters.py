@@ -1,4 +1,4 @@
-"""A real etcd of three members and ours, with the same certificates, for the same commands."""
+"""A real three-member etcd and our store, with the same certificates, for comparison."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NAMES = ("m0", "m1", "m2")
 
 
 def make_certificates(folder: pathlib.Path) -> dict[str, str]:
-    """A CA and one certificate without a common name, for servers and clients alike."""
+    """Create a CA and one certificate without a common name, for both servers and clients."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
     ca_key = ec.generate_private_key(ec.SECP256R1())
     ca_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test CA")])
@@ -91,7 +91,7 @@ class EtcdCluster:
             )
 
     def join(self, name: str, peer: str) -> str:
-        """Start a member that was added at `peer`; where its clients reach it."""
+        """Start a member that was added at `peer`, and return its client address."""
         self.peers[name] = peer
         [client] = free_addresses(1)
         self._start(name, client, "existing")
@@ -103,7 +103,7 @@ class EtcdCluster:
         process.wait()
 
     def wait_ended(self, name: str) -> None:
-        """Until the process ends by itself."""
+        """Wait until the member's process exits by itself."""
         self._processes[name].wait(seconds())
 
     def stop(self) -> None:
@@ -140,7 +140,7 @@ class OwnCluster:
         self.processes.configure(name, gateway=gateway, client_urls=[f"https://{address}"])
 
     def join(self, name: str, peer: str) -> str:
-        """Start a member that was added at `peer`; where its clients reach it."""
+        """Start a member that was added at `peer`, and return its client address."""
         [client] = free_addresses(1)
         self._configure(name, str(client), self.processes.add(name, peer))
         self.processes.start(name)
@@ -150,7 +150,7 @@ class OwnCluster:
         self.processes.kill(name)
 
     def wait_ended(self, name: str) -> None:
-        """Until the process ends by itself."""
+        """Wait until the member's process exits by itself."""
         self.processes.wait_ended(name, seconds())
 
     def stop(self) -> None:
@@ -193,7 +193,7 @@ class Etcdctl:
         return Outcome(done.returncode, done.stdout, done.stderr)
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
-        """A command that goes on, with its output as a pipe."""
+        """Start a long-running command with its output piped."""
         return subprocess.Popen(
             self.command(*arguments),
             stdin=subprocess.PIPE,
@@ -208,12 +208,12 @@ class Etcdctl:
         eventually(lambda: self("endpoint", "health").code == 0, "the cluster is healthy")
 
     def wait_for_terms(self) -> None:
-        """Until the first endpoint, which most commands use, knows the term of a leader."""
+        """Wait until the first endpoint, which most commands use, knows a leader's term."""
         asked = ("get", "none", "-w", "json")
         eventually(lambda: '"raft_term"' in self(*asked, endpoints=1).out, "a term is known")
 
     def wait_for_same_data(self) -> None:
-        """Each member hashes what it has applied, and some apply a write later than others."""
+        """Wait until all members have applied the same writes, so that their hashes agree."""
 
         def same() -> bool:
             told = json.loads(self("endpoint", "hashkv", "-w", "json").out)
@@ -223,7 +223,9 @@ class Etcdctl:
 
 
 class Outcome(NamedTuple):
-    """`err`: all of standard error; `error`: its last line that is not the client's own log."""
+    """A command's result. `err` is all of stderr; `error` is its last line that is not a client
+    log.
+    """
 
     code: int
     out: str

@@ -1,11 +1,11 @@
-"""What is asked of a real etcd and of ours, case by case: commands, or pairs of one and its input.
+"""The etcdctl cases that run against a real etcd and our store: commands, some with input.
 
-Arguments are apart by one space each, so two spaces make an empty one. Together these are all
-commands and flags of etcdctl 3.4 that end by themselves; those that go on, and those that change
-who may do what, are in the tests.
+Arguments are separated by single spaces, so two spaces give an empty argument. The cases cover all
+commands and flags of etcdctl 3.4 that exit by themselves. Long-running commands and those that
+change permissions are in the tests.
 
-Never asked: a transaction that writes and reads a revision of the future. The member of etcd 3.4.23
-that is asked refuses it, the others carry it out, and from then on they differ.
+No case has a transaction that writes and reads a future revision. In etcd 3.4.23 the member that
+receives it rejects it while the others apply it, and the members then diverge.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def transactions(*inputs: str, command: str = "txn") -> list[Command]:
 
 
 def always(*operations: str) -> str:
-    """A transaction that compares nothing."""
+    """Return the input of a transaction without comparisons."""
     return "\n" + "".join(f"{operation}\n" for operation in operations) + "\n\n"
 
 

@@ -1,4 +1,4 @@
-"""etcd's protocol without etcd's client: what is sent is exactly what a test says."""
+"""A raw client for the etcd API, which sends exactly the messages that a test specifies."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ _ANSWERS: dict[str, Any] = {
     "Auth/Authenticate": pb.AuthenticateResponse,
     "Auth/RoleGet": pb.AuthRoleGetResponse,
 }
-"""Of methods whose answer is more than a header."""
+"""Response types of the methods that return more than a header."""
 
 
 class RawClient:
-    """Calls methods of the first of `endpoints`; answers are text without ids and terms."""
+    """Calls methods on the first of `endpoints`. Responses are formatted without IDs and terms."""
 
     def __init__(self, endpoints: Sequence[str], tls: Mapping[str, str]) -> None:
         ca, cert, key = (pathlib.Path(tls[name]).read_bytes() for name in ("ca", "cert", "key"))
@@ -53,7 +53,7 @@ class RawClient:
         self._channel.close()
 
     def ask(self, method: str, request: Any = None) -> Any:
-        """The answer as a message. Raises grpc.RpcError."""
+        """Call a method and return the response message. Raises grpc.RpcError."""
         answer = _ANSWERS.get(method, pb.HeaderOnly)
         call = self._channel.unary_unary(
             f"/etcdserverpb.{method}", lambda m: m.SerializeToString(), answer.FromString
@@ -62,14 +62,14 @@ class RawClient:
         return call(request or pb.Nothing(), timeout=seconds(), metadata=metadata)
 
     def tell(self, method: str, request: Any = None) -> str:
-        """The answer as text, or the error's code and text."""
+        """Call a method and return the response, or the error's code and message, as text."""
         try:
             return shown(self.ask(method, request))
         except grpc.RpcError as error:
             return f"{error.code().name}: {error.details()}"  # type: ignore[attr-defined]
 
     def send_bytes(self, method: str, request: bytes) -> str:
-        """As `tell`, for a request that no message of ours makes."""
+        """Like `tell`, for a request that our message classes cannot encode."""
         answer = _ANSWERS.get(method, pb.HeaderOnly)
         call = self._channel.unary_unary(f"/etcdserverpb.{method}", bytes, answer.FromString)
         try:
@@ -78,7 +78,7 @@ class RawClient:
             return f"{error.code().name}: {error.details()}"  # type: ignore[attr-defined]
 
     def page(self, path: str) -> Any:
-        """What it shows by HTTP."""
+        """Fetch a JSON page from the member over HTTP."""
         with urlopen(f"https://{self._endpoint}{path}", None, seconds(), context=self._tls) as page:
             return json.load(page)
 
@@ -100,7 +100,7 @@ class RawClient:
 
 
 class RawStream:
-    """Requests one by one, answers in the order in which they came."""
+    """A stream that sends requests one by one and queues responses in order of arrival."""
 
     def __init__(self, call: Any) -> None:
         self._requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -130,7 +130,7 @@ class RawStream:
         self.send(pb.WatchRequest(progress_request=pb.Nothing()))
 
     def take(self) -> Any:
-        """The next answer, or how the stream ended."""
+        """Return the next response, or the stream's final status."""
         return self._answers.get(timeout=seconds())
 
     def told(self, number: int = 1) -> list[str]:

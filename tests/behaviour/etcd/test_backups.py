@@ -1,6 +1,6 @@
-"""Backups go from a real etcd into our store and back: nothing is lost on the way.
+"""Backups move from a real etcd to our store and back without loss.
 
-`etcdctl` fills and reads both, so that what it shows of one must be what it shows of the other.
+`etcdctl` fills and reads both, and its output must be the same for each.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def running(cluster: Any, tls: dict[str, str], *user: str) -> Iterator[Ctl]:
 
 
 def fill(ctl: Ctl) -> None:
-    """Something of everything that a backup keeps, authentication last."""
+    """Write an example of everything that a backup contains, with authentication last."""
     lease = ctl("lease", "grant", "1000").out.split()[1]
     for line in [
         "put a 1", "put a 2", "put b 1", "del b", "put b 2", f"put c x --lease={lease}", "put a 3",
@@ -67,7 +67,7 @@ def fill(ctl: Ctl) -> None:
 
 
 def picture(ctl: Ctl) -> dict[str, Any]:
-    """All that can be seen of the state, without what names members."""
+    """Return all observable state, without member identities."""
 
     def revision_of_now() -> int:
         found: int = json.loads(ctl("get", "none", "-w", "json").out)["header"]["revision"]
@@ -107,7 +107,7 @@ def read_backup(path: Path) -> dict[str, int]:
 
 
 def own_from(folder: Path, tls: dict[str, str], backup: Path, *options: str) -> Any:
-    """Our cluster, each of its members restored from the backup by the command."""
+    """Start our store with each member restored by `raykube store restore`."""
     folder.mkdir()
     cluster = clusters.OwnCluster(folder, tls, start=False)
     members = [f"--member={name}={address}" for name, address in cluster.processes.peers.items()]
@@ -119,7 +119,7 @@ def own_from(folder: Path, tls: dict[str, str], backup: Path, *options: str) -> 
 
 
 def etcd_from(folder: Path, tls: dict[str, str], backup: Path) -> Any:
-    """A real etcd, each of its members restored from the backup by etcdctl."""
+    """Start a real etcd with each member restored by etcdctl."""
     folder.mkdir()
     return clusters.EtcdCluster(folder, tls, backup)
 

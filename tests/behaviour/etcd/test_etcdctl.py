@@ -1,7 +1,7 @@
-"""The real etcdctl runs the same commands on a real etcd and on ours: the answers are the same.
+"""The real etcdctl gives the same output for a real etcd and for our store.
 
-Both clusters are new and have three members, so that even revisions agree; only ids and terms are
-made alike before comparing.
+Both clusters are new and have three members, so even revisions agree. Only IDs and terms are
+normalized before comparing.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Ctl, Ctl]]:
 
 
 def alike(text: str) -> str:
-    """Without what differs between any two clusters: ids, terms, addresses, times."""
+    """Normalize what differs between any two clusters: IDs, terms, addresses and times."""
     text = re.sub(r'"(cluster_id|member_id|raft_term|ID|id|leader)":\d+', r'"\1":0', text)
     text = re.sub(r'"(ClusterID|MemberID|RaftTerm|ID|Leader)" : \d+', r'"\1" : 0', text)
     text = re.sub(r"\b[0-9a-f]{13,16}\b", "ID", text)
@@ -66,7 +66,7 @@ def alike(text: str) -> str:
 
 
 def script(*commands: str | tuple[str, str]) -> Callable[[Ctl], list[Any]]:
-    """Commands one after another; a pair is a command with what it reads."""
+    """Return a function that runs commands in order. A pair is a command and its input."""
 
     def run(ctl: Ctl) -> list[Any]:
         answers = []
@@ -80,7 +80,7 @@ def script(*commands: str | tuple[str, str]) -> Callable[[Ctl], list[Any]]:
 
 
 def lines_of(ctl: Ctl, *arguments: str, number: int) -> list[str]:
-    """The first lines of a command that does not end by itself."""
+    """Return the first lines of a command that does not exit by itself."""
     process: subprocess.Popen[str] = ctl.start(*arguments)
     try:
         return [alike(process.stdout.readline()) for _ in range(number)]  # type: ignore[union-attr]
@@ -104,7 +104,7 @@ def test_members_are_listed_with_what_is_known_of_them(both: tuple[Ctl, Ctl]) ->
         return [
             sorted(alike(ctl("member", "list").out).splitlines()),
             sorted(alike(ctl("member", "list", "-w", "fields").out).splitlines()),
-            sorted(alike(ctl("member", "list", "-w", "json").out)),  # in an order of ids
+            sorted(alike(ctl("member", "list", "-w", "json").out)),  # Ordered by ID.
             ctl("endpoint", "health").code,
             len(ctl("endpoint", "health", "--cluster").err.splitlines()),
             [sorted(status["Status"]) for status in statuses],
@@ -271,7 +271,7 @@ def wait_for(ctl: Ctl, expected: str) -> None:
 
 
 def test_users_and_roles_are_those_of_etcd(both: tuple[Ctl, Ctl]) -> None:
-    """Last, for nobody else can speak to the clusters meanwhile."""
+    """Runs last, because enabling authentication locks out all other clients."""
     root, ann = "--user=root:r ", "--user=ann:a "
     run = script(
         "auth enable",

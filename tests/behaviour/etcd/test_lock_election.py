@@ -1,7 +1,7 @@
-"""The services Lock and Election, by gRPC: the same calls to a real etcd and to ours.
+"""The Lock and Election gRPC services, compared between a real etcd and our store.
 
-Each case is played on both; what it tells (keys with the leases' numbers replaced by names, values,
-who got what in which order, codes and texts of errors) must be the same.
+Each case runs on both, and the results must be equal: keys (with lease names instead of IDs),
+values, the order of acquisition, and error codes and messages.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ pytestmark = pytest.mark.skipif(
     reason="needs etcd and etcdctl (Debian's etcd-server and etcd-client)",
 )
 BRIEFLY_S = 0.4
-"""How long a call is watched that should go on waiting."""
+"""How long to observe a call that is expected to block."""
 LOCK, ELECTION, LEASE = "v3lockpb.Lock", "v3electionpb.Election", "etcdserverpb.Lease"
 _ANSWERS = {
     "Lock": pb.LockResponse, "Unlock": pb.HeaderOnly, "Campaign": pb.CampaignResponse,
@@ -51,7 +51,7 @@ class Caller:
         self._names: dict[int, str] = {}
 
     def start(self, service: str, method: str, request: Any) -> Any:
-        """A call under way."""
+        """Start a call without waiting for its result."""
         kind = self._channel.unary_stream if method == "Observe" else self._channel.unary_unary
         call = kind(
             f"/{service}/{method}",
@@ -66,7 +66,7 @@ class Caller:
         return self.start(service, method, request).result()
 
     def error(self, service: str, method: str, request: Any) -> tuple[str, str]:
-        """Code and text of what is refused."""
+        """Return the error code and message of a rejected call."""
         return told(self.start(service, method, request))
 
     def lease(self, name: str, ttl_s: int = 60) -> int:
@@ -85,12 +85,12 @@ class Caller:
         return self.start(ELECTION, "Campaign", request)
 
     def plain(self, key: bytes) -> str:
-        """A key with the name of its lease in place of the number."""
+        """Replace the lease ID in a key with the lease's name."""
         name, _, lease = key.decode().rpartition("/")
         return f"{name}/{self._names.get(int(lease, 16), lease)}"
 
     def keys(self, prefix: bytes) -> list[tuple[str, bytes]]:
-        """In order of creation."""
+        """Return the keys and values below a prefix, in order of creation."""
         end = prefix[:-1] + bytes([prefix[-1] + 1])
         request = pb.RangeRequest(key=prefix, range_end=end)
         found = self.call("etcdserverpb.KV", "Range", request).kvs
@@ -98,7 +98,7 @@ class Caller:
         return [(self.plain(kv.key), kv.value) for kv in by_age]
 
     def wait_for(self, prefix: bytes, number: int) -> None:
-        """Until so many contend."""
+        """Wait until there are `number` contenders."""
         eventually(lambda: len(self.keys(prefix)) == number)
 
 
@@ -109,7 +109,7 @@ def told(call: Any) -> tuple[str, str]:
 
 
 def waits(call: Any) -> bool:
-    """Whether a call has no answer yet, and none for a moment."""
+    """Return whether a call is still blocked after a short wait."""
     try:
         call.result(timeout=BRIEFLY_S)
     except grpc.FutureTimeoutError:
@@ -300,7 +300,7 @@ def test_locks_and_elections_are_those_of_etcd(
 
 
 def test_who_waits_for_a_lock_with_a_lease_that_ends_is_told(both: tuple[Caller, Caller]) -> None:
-    """Not as etcd 3.4, which answers that the lock is held; with the text of later versions."""
+    """Unlike etcd 3.4, which reports the lock as acquired, return the error of later versions."""
     outcomes = []
     for caller in both:
         holder, waiter = caller.lease("holder"), caller.lease("waiter")

@@ -1,7 +1,7 @@
-"""Members are added, promoted, moved and removed by the real etcdctl, here as in a real etcd.
+"""Adding, promoting, moving and removing members with etcdctl, compared with a real etcd.
 
-One story, told by both: a learner that is a real new process joins three members, is promoted, the
-leader is removed, a dead member too, until one is left and a voter is added that never starts.
+Both run one scenario. A new process joins three members as a learner and is promoted. The leader
+and a dead member are removed until one member is left. Then a voter is added that never starts.
 """
 
 from __future__ import annotations
@@ -45,20 +45,20 @@ def running(kind: Any, folder: pathlib.Path, tls: dict[str, str]) -> Iterator[An
 
 
 class Story:
-    """What is done to one cluster, and what etcdctl says of it."""
+    """Runs the scenario on one cluster and records etcdctl's output."""
 
     def __init__(self, cluster: Any, ctl: Any) -> None:
         self.cluster, self.ctl = cluster, ctl
         self.transcript: list[Any] = []
         self.anonymous = False
-        """Which members are left is decided by who led."""
+        """Set once the remaining members depend on which one was the leader."""
 
     def __call__(self, *arguments: str) -> None:
-        """Run a command and note its answer."""
+        """Run a command and record its output."""
         self.note(arguments[:2], self.ctl(*arguments, endpoints=1))
 
     def until(self, done: Callable[[Any], bool], *arguments: str) -> Any:
-        """Run a command until `done(outcome)`, and note that one."""
+        """Repeat a command until `done(outcome)`, and record the last outcome."""
 
         def once() -> Any:
             outcome = self.ctl(*arguments, endpoints=1)
@@ -89,7 +89,7 @@ class Story:
         return found
 
     def id(self, name: str) -> str:
-        """Of the member with this name, or at this address."""
+        """Return the ID of the member with this name or address."""
         found = next(m for m in self.members() if m.get("name") == name or name in m["peerURLs"][0])
         return f"{found['ID']:x}"
 
@@ -98,7 +98,7 @@ class Story:
         return next(m["name"] for m in self.members() if m["ID"] == status["Status"]["leader"])
 
     def leave(self, name: str) -> None:
-        """Have the commands go to other members."""
+        """Stop sending commands to this member."""
         [url] = next(m["clientURLs"] for m in self.members() if m.get("name") == name)
         self.ctl.endpoints = [e for e in self.ctl.endpoints if e not in url]
 
@@ -131,14 +131,14 @@ def tell(story: Any) -> None:
 
 
 def healthy(outcome: Any) -> bool:
-    """Etcd changes nothing in the first seconds of a cluster."""
+    """Return whether etcd accepts membership changes, which it rejects for its first seconds."""
     return "unhealthy" not in outcome.error
 
 
 def _remove_the_leader(story: Any) -> None:
     story.anonymous = True
     leader = story.leader()
-    if leader == "new":  # which has the newest address: the same story for all
+    if leader == "new":  # Move leadership so that the scenario is the same in every run.
         assert story.ctl("move-leader", story.id("m0")).code == 0
         leader = "m0"
     story.leave(leader)
@@ -156,7 +156,8 @@ def _remove_the_dead(story: Any, address: str) -> None:
     story.leave(names[0])
     story.cluster.kill(names[0])
     add = ("member", "add", "other", f"--peer-urls=http://{address}", "--learner")
-    while (outcome := story.ctl(*add, endpoints=1)).code == 0:  # it was not noticed yet
+    # The failure has not been detected yet.
+    while (outcome := story.ctl(*add, endpoints=1)).code == 0:
         assert story.ctl("member", "remove", story.id(address), endpoints=1).code == 0
     story.note("add", outcome)
     story("member", "remove", alive)

@@ -1,6 +1,6 @@
-"""What etcdctl cannot show: the same messages to a real etcd and to ours get the same answers.
+"""Cases that etcdctl cannot express: a real etcd and our store respond alike to raw messages.
 
-Where we differ on purpose (docs/decisions/005) nothing is compared.
+Intentional differences (docs/decisions/005) are not compared.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ pytestmark = pytest.mark.skipif(
 Client = Any
 Answers = list[Any]
 SHORT_QUIET_S, QUIET_S = 0.15, 0.6
-"""Long enough for events that are there, and for those that etcd catches up in its next round."""
+"""Long enough for pending events, and for those that etcd sends in its next catch-up round."""
 
 
 @pytest.fixture(scope="module")
 def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, Client]]:
-    """A client of a member of each. Cases leave both at the same revision."""
+    """Yield a client for each store. Every case leaves both at the same revision."""
     folder = tmp_path_factory.mktemp("clusters")
     tls = clusters.make_certificates(folder)
     clients = []
@@ -64,7 +64,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Client, Cli
 
 
 def alike(both: tuple[Client, Client], case: Callable[[Client], Answers]) -> Answers:
-    """The answers, which must be the same."""
+    """Run a case on both stores, assert that the responses are equal and return them."""
     etcd, ours = map(case, both)
     differing = [pair for pair in zip(ours, etcd, strict=True) if pair[0] != pair[1]]
     assert differing == []
@@ -230,7 +230,7 @@ def test_leases_and_their_keys(both: tuple[Client, Client]) -> None:
     def case(client: Client) -> Answers:
         grants = (100, 77), (100, 77), (0, 78), (-5, 79), (1, 80), (9 * 10**9, 81), (9**11, 82)
         found = answers(client, *(pb.LeaseGrantRequest(TTL=ttl, ID=i) for ttl, i in grants))
-        # The short ones live for two seconds or so: they are ended before that.
+        # The short leases last about two seconds, so revoke them before they expire.
         found += answers(client, *(pb.LeaseIdRequest(ID=i) for i in (80, 79, 78)))
         found += answers(client, *(put(b"l/%d" % number, lease=77) for number in range(3)))
         found += [left(client, lease, keys) for lease in (77, 5, 0, 81) for keys in (True, False)]
@@ -271,9 +271,9 @@ def test_alarms_and_what_they_refuse(both: tuple[Client, Client]) -> None:
 
 
 def shown(stream: Any, quiet_s: float = QUIET_S) -> list[str]:
-    """All that comes until nothing does for a while, event by event, in order per watch.
+    """Collect events until the stream is quiet, in order for each watch.
 
-    Neither how many share a response is compared nor its head (docs/decisions/005).
+    Batching and response headers are not compared (docs/decisions/005).
     """
     lines = []
     for answer in stream.until_quiet(quiet_s):
@@ -286,7 +286,7 @@ def shown(stream: Any, quiet_s: float = QUIET_S) -> list[str]:
 
 
 def watching(*creates: dict[str, Any], before: Any = (), after: Any = ()) -> Any:
-    """Create watches one after another between some writes; what each shows, and at last all."""
+    """Return a case that creates watches between writes and collects the events of each."""
 
     def case(client: Client) -> Answers:
         found, stream = answers(client, *before), client.watch()
@@ -402,7 +402,7 @@ def test_revisions_of_events_and_progress_never_go_back(both: tuple[Client, Clie
         stream.take()
         for number in range(20):
             assert answers(client, put(b"n/%d" % number))
-            assert answers(etcd, put(b"n/%d" % number))  # what follows compares revisions
+            assert answers(etcd, put(b"n/%d" % number))  # Later cases compare revisions.
             stream.ask_progress()
         found = [*stream.until_quiet(1.0)]
     finally:
@@ -448,7 +448,7 @@ def grant(kind: int, key: bytes, range_end: bytes = b"") -> Any:
 
 
 def prepare_users(client: Client) -> Answers:
-    """Users root, ann (of role r) and bob (of none)."""
+    """Create the users root, ann (with role r) and bob (with no role)."""
     user, role, name = pb.AuthUserAddRequest, pb.AuthUserRoleRequest, pb.AuthNameRequest
     found = answers(client, pb.AuthenticateRequest(name="root", password="root"))
     found += answers(client, *(user(name=n, password=n) for n in ("root", "ann", "bob", "")))

@@ -1,4 +1,4 @@
-"""An adapter of metrics: custom.metrics.k8s.io and external.metrics.k8s.io, from a file.
+"""A metrics adapter that serves custom.metrics.k8s.io and external.metrics.k8s.io from a file.
 
 usage: adapter.py CONFIG   (JSON: cert, key, front_ca, values: a file of JSON)
 

@@ -1,11 +1,11 @@
-"""A small API server of another group, as extensions are: `flunders.wardle.example.com/v1alpha1`.
+"""A small aggregated API server for `flunders.wardle.example.com/v1alpha1`.
 
 usage: flunders.py CONFIG   (JSON: port, cert, key, api, client {ca, cert, key}, openapi)
 
-It knows nothing of the cluster but what a real one knows: it reads the ConfigMap
-extension-apiserver-authentication, believes X-Remote-* headers of whoever shows a front proxy's
-certificate, and asks the cluster by SubjectAccessReview what that user may do. Objects live in
-memory. `openapi` is "v3" or "v2": which form of OpenAPI it has.
+It knows only what a real extension server knows. It reads the ConfigMap
+extension-apiserver-authentication, trusts the X-Remote-* headers of clients with a front proxy
+certificate, and authorizes users with SubjectAccessReviews. Objects are kept in memory. `openapi`
+is the OpenAPI version that it serves, "v3" or "v2".
 """
 
 import http.server
@@ -27,7 +27,7 @@ SEEN = {"watching": 0, "headers": {}}
 
 
 class Cluster:
-    """The API server before this one."""
+    """A client for the main API server."""
 
     def __init__(self, config):
         self.url = config["api"]
@@ -77,7 +77,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
                      "reason": reason, "message": message}, code)  # fmt: skip
 
     def user(self):
-        """Whom the front proxy vouches for; None for anybody else."""
+        """Return the user that the front proxy asserts, or None for any other client."""
         certificate = self.connection.getpeercert()
         pairs = [p for part in (certificate or {}).get("subject", ()) for p in part]
         names = [value for key, value in pairs if key == "commonName"]
@@ -107,7 +107,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         return self.resource(parts, body, user)
 
     def echo(self):
-        """Another protocol: what comes is sent back, until the client ends."""
+        """Upgrade the connection and echo all data until the client closes it."""
         self.send_response(101)
         self.send_header("Connection", "Upgrade")
         self.send_header("Upgrade", "echo")
@@ -197,7 +197,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.close_connection = True
 
     def follow(self, namespace, at):
-        """Send what came after `at`; wait a little if that is nothing."""
+        """Send the events after position `at`, waiting briefly if there are none."""
         with CONDITION:
             if len(EVENTS) == at:
                 CONDITION.wait(0.2)
@@ -278,7 +278,9 @@ class Server(http.server.ThreadingHTTPServer):
     context = None
 
     def finish_request(self, request, address):
-        """TLS in the connection's own thread: nobody waits for a slow stranger."""
+        """Perform the TLS handshake in the connection's thread, so a slow client blocks no
+        other.
+        """
         request.settimeout(10)
         try:
             secured = self.context.wrap_socket(request, server_side=True)

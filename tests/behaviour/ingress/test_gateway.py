@@ -1,4 +1,4 @@
-"""Gateways and HTTPRoutes, as clients of a node and their authors meet them."""
+"""Gateways and HTTPRoutes, as seen by HTTP clients and by their authors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Object = dict[str, Any]
 
 @pytest.fixture(scope="module")
 def gateway(cluster: Site) -> Site:
-    """With the Gateway `front`: HTTP for all hosts, and HTTPS for those of secure.example."""
+    """Add the Gateway `front`, with HTTP for all hosts and HTTPS for *.secure.example."""
     cluster.install_gateway_api()
     cluster.secret("secure", "*.secure.example")
     tls = {"certificateRefs": [{"name": "secure"}]}
@@ -35,7 +35,7 @@ def route(name: str, *rules: Object, **spec: Any) -> Object:
 
 
 def to(*services: str, filters: Any = (), **match: Any) -> Object:
-    """A rule. A Service may have a weight: `one*9`."""
+    """Build a route rule. A Service may have a weight: `one*9`."""
     references = []
     for each in services:
         name, _, weight = each.partition("*")
@@ -107,7 +107,8 @@ def test_services_get_their_shares_of_requests(gateway: Site) -> None:
     gateway.serves("http://s.example/", "1")
     pods = Counter(gateway.ask("http://s.example/").pod for _ in range(200))
     assert pods.keys() == {"1", "2", ""}
-    assert min(pods[""], pods["1"]) > pods["2"]  # by chance, so close weights may change places
+    # Balancing is random, so similar weights may swap places.
+    assert min(pods[""], pods["1"]) > pods["2"]
 
 
 def test_everybody_is_told_what_is_served(gateway: Site) -> None:

@@ -1,4 +1,4 @@
-"""Ingresses, as clients of a node meet them."""
+"""Ingresses, as seen by HTTP clients of a node."""
 
 from __future__ import annotations
 

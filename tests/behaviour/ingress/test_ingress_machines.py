@@ -1,4 +1,4 @@
-"""The address of Ingresses in a cluster of two machines, asked from there and from beside them."""
+"""The Ingress address of a two-host cluster, reached from its hosts and from a neighbour."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ cd /proc/sys/net/ipv4/neigh/br0
 echo 1000 >base_reachable_time_ms
 echo 1 >delay_first_probe_time
 """
-"""A client that soon looks again for whom it has not heard of."""
+"""Sets up a client that quickly re-resolves unresponsive neighbours."""
 ASK = """
 import sys, urllib.request as u
 asked = u.Request(f"http://{sys.argv[1]}/", headers={"Host": "web.example"})
@@ -55,7 +55,7 @@ def test_an_ingress_outlives_the_machine_that_carries_its_address() -> None:
 
         for number in (1, 2):
             eventually(lambda n=number: served(hosts.inside(n)), f"from machine {number}")
-        subprocess.run([*beside, "ip", *heard], check=True)  # as if it had answered first
+        subprocess.run([*beside, "ip", *heard], check=True)  # As if that host had responded first.
         assert served(beside), "by the second machine"
         hosts.power_off(2)
         eventually(lambda: served(beside), "by the first machine")
@@ -64,7 +64,7 @@ def test_an_ingress_outlives_the_machine_that_carries_its_address() -> None:
 
 
 def serve(own: Machine) -> str:
-    """The address of an Ingress, whose pod is on the first machine."""
+    """Create an Ingress whose pod is on the first host, and return its address."""
     nodes = json.loads(own.kubectl("get", "nodes", "-o", "json"))["items"]
     places = {each["status"]["addresses"][0]["address"]: each["metadata"]["name"] for each in nodes}
     pinned = json.dumps({"spec": {"nodeName": places["10.77.0.1"]}})

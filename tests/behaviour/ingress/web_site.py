@@ -25,7 +25,7 @@ from cluster.kubelet.runtimes.reap import reap
 
 NODE, PODS = "127.87.0.1", "127.87.1"
 HTTP, HTTPS = 20080, 20443
-"""Where the node answers for the Service before it."""
+"""The node's ports behind the ingress Service."""
 CONTROLLERS = ["gateway", "ingress", "ingress-front"]
 GROUP = "gateway.networking.k8s.io"
 API = f"{GROUP}/v1"
@@ -39,7 +39,7 @@ Object = dict[str, Any]
 
 
 class Answer(NamedTuple):
-    """`pod`: who gave it, and `request` what that got."""
+    """An HTTP response. `pod` is the pod that sent it, and `request` is what that pod received."""
 
     status: int
     headers: dict[str, str]
@@ -48,7 +48,7 @@ class Answer(NamedTuple):
 
 
 class Pod(BaseHTTPRequestHandler):
-    """Says who it is and what it was asked; `Upgrade: echo` makes it repeat all that comes."""
+    """Responds with its name and the request. With `Upgrade: echo` it echoes all data."""
 
     protocol_version = "HTTP/1.1"
 
@@ -77,11 +77,11 @@ class Pods(ThreadingHTTPServer):
     daemon_threads = True
 
     def handle_error(self, *_: Any) -> None:
-        """Connections end as they like."""
+        """Ignore errors: clients may close connections at any time."""
 
 
 class Site:
-    """`run` works in the loop of the cluster's components."""
+    """The test cluster. `run` executes a coroutine on the event loop of its components."""
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.node_folder = folder, folder / "node"
@@ -121,7 +121,7 @@ class Site:
         reap(str(self.node_folder))
 
     def apply(self, resource: str, *objects: Object) -> None:
-        """Made, or changed to this."""
+        """Create or update objects with server-side apply."""
         for each in objects:
             metadata = each["metadata"]
             where = (metadata["name"], each, metadata.get("namespace", ""))
@@ -136,7 +136,7 @@ class Site:
         return found
 
     def service(self, name: str, *numbers: int) -> None:
-        """With these pods behind its port 80, which is called `web`."""
+        """Create a Service with these pods behind its port 80, named `web`."""
         metadata = {"name": name, "namespace": "default"}
         port = {"name": "web", "protocol": "TCP"}
         ports = {"ports": [port | {"port": 80, "targetPort": 8080}]}
@@ -172,7 +172,7 @@ class Site:
         self.apply(GATEWAYS, head | {"metadata": metadata, "spec": spec})
 
     def secret(self, name: str, *hosts: str, **data: bytes) -> None:
-        """With a certificate for these hosts."""
+        """Create a TLS Secret with a certificate for these hosts."""
         pair = self.plane.authority.issue(hosts[0], names=hosts)
         content = {"tls.crt": pair.certificate, "tls.key": pair.key} | data
         encoded = {key: base64.b64encode(value).decode() for key, value in content.items()}
@@ -183,7 +183,7 @@ class Site:
     def ask(
         self, url: str, headers: dict[str, str] | None = None, method: str = "GET", port: int = HTTP
     ) -> Answer:
-        """As a client that finds the name of the URL at the node."""
+        """Send a request as a client that resolves the URL's host to the node."""
         scheme, _, rest = url.partition("://")
         host, _, path = rest.partition("/")
         connection = self.connect(host) if scheme == "https" else self._plain(port)
@@ -201,7 +201,7 @@ class Site:
         return http.client.HTTPConnection(NODE, port, timeout=seconds(10))
 
     def connect(self, host: str) -> http.client.HTTPConnection:
-        """By TLS; the certificate has to be one for this host."""
+        """Connect with TLS and verify that the certificate is valid for this host."""
         trusted = self.plane.authority.pair.certificate.decode()
         context = ssl.create_default_context(cadata=trusted)
         connection = self._plain(HTTPS)
@@ -210,7 +210,7 @@ class Site:
         return connection
 
     def serves(self, url: str, pod: str) -> Answer:
-        """The answer, once this pod gives it."""
+        """Wait until this pod serves the URL, and return its response."""
 
         def asked() -> Answer | None:
             answer = self.ask(url)
@@ -220,7 +220,7 @@ class Site:
         return found
 
     def events(self, name: str, reason: str, namespace: str = "default") -> list[str]:
-        """What is told of an object, once something is."""
+        """Wait for events with this reason on an object, and return their messages."""
 
         async def told() -> list[str]:
             found = await self.plane.items("events", namespace)
@@ -242,7 +242,7 @@ class Site:
 
     @contextmanager
     def upgraded(self, host: str) -> Iterator[socket.socket]:
-        """A connection to a pod that repeats what it gets."""
+        """Yield an upgraded connection to a pod that echoes all data."""
         with socket.create_connection((NODE, HTTP), seconds(10)) as connection:
             head = f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: echo\r\n\r\n"
             connection.sendall(head.encode())
@@ -251,14 +251,14 @@ class Site:
 
 
 def ingress(name: str, *rules: Object, annotations: Any = None, **spec: Any) -> Object:
-    """`rules`: of `rule`. Its class is the default one, as `kubectl create` leaves it."""
+    """Build an Ingress from `rule` results, with the default class as `kubectl create` sets it."""
     metadata = {"name": name, "namespace": "default", "annotations": annotations or {}}
     head = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata}
     return {**head, "spec": {"rules": [*rules], "ingressClassName": "raykube", **spec}}
 
 
 def rule(host: str, paths: dict[str, str], kind: str = "Prefix") -> Object:
-    """`paths` with the Services behind them; "=" before one makes it exact."""
+    """Build a rule. `paths` maps paths to Services, and a leading "=" makes a path exact."""
     found = [
         {
             "path": path.removeprefix("="),
@@ -275,7 +275,7 @@ def backend(service: str) -> Object:
 
 
 def definition(plural: str) -> Object:
-    """A kind that takes every object; that of the Gateway API is stricter."""
+    """Build a CRD that accepts any object. The real Gateway API CRDs are stricter."""
     kind, scope, version = KINDS[plural]
     anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     served = {"name": version, "served": True, "storage": True, "schema": anything}

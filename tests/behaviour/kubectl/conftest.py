@@ -1,7 +1,7 @@
 """One API server with controllers, a scheduler and two nodes, and the real kubectl.
 
-`requests` tells what kubectl sent, as the server received it: what goes over the wire is part of
-what each command is tested for.
+`requests` records what the server received from kubectl, since each command's test also checks the
+wire format.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Cluster(api_fixture.RunningApi):  # type: ignore[misc]
         await self.kubelet.start()
 
     def until_sent(self, which: Callable[[Sent], Any]) -> None:
-        """Until the server has had such a request, from a kubectl that runs on its own."""
+        """Wait until the server has received a matching request from a background kubectl."""
         eventually(lambda: any(map(which, list(self.sent))), lambda: self.sent[-5:])
 
     @property
@@ -136,7 +136,9 @@ class Kubectl:
         self.sent: list[Sent] = []
 
     def __call__(self, *args: str, stdin: str | None = None, ok: bool = True, **more: Any) -> str:
-        """What it prints; with ok=False what it says when it fails, as it must."""
+        """Run kubectl and return its output. With ok=False it must fail; return its error
+        output.
+        """
         before = len(self.cluster.sent)
         try:
             return str(
@@ -149,13 +151,13 @@ class Kubectl:
         return json.loads(self("get", *args, "-o", "json"))
 
     def request(self, method: str, ending: str = "") -> Sent:
-        """The only request of the last command with this method whose path ends like this."""
+        """Return the last command's only request with this method and path suffix."""
         found = [s for s in self.sent if s.method == method and s.path.endswith(ending)]
         assert len(found) == 1, [(s.method, s.path) for s in self.sent]
         return found[0]
 
     def until(self, *args: str) -> None:
-        """`kubectl wait`, which fails by itself after a while."""
+        """Run `kubectl wait` with a timeout."""
         self("wait", *args, timeout())
 
 
@@ -177,7 +179,7 @@ APPLY = "application/apply-patch+yaml"
 
 @pytest.fixture(scope="package")
 def wire() -> Any:
-    """The media types that are looked for."""
+    """Return the media types that tests check for."""
     from types import SimpleNamespace
 
     return SimpleNamespace(

@@ -25,10 +25,10 @@ def config(name: str, value: str = "1") -> str:
 
 
 def edited(kubectl: Any, script: str, *args: str, ok: bool = True) -> str:
-    """What an editor does that runs this sed script."""
+    """Run a kubectl command with this sed script as the editor."""
     command = kubectl.cluster.command("-n", kubectl.namespace, *args)
     before = len(kubectl.cluster.sent)
-    with tempfile.TemporaryDirectory() as folder:  # kubectl leaves what it could not save
+    with tempfile.TemporaryDirectory() as folder:  # kubectl leaves unsaved edits there.
         environment = os.environ | {"KUBE_EDITOR": f"sed -i -e {script}", "TMPDIR": folder}
         done = subprocess.run(
             command, env=environment, capture_output=True, text=True, timeout=seconds()
@@ -173,7 +173,7 @@ def test_replace_puts_the_whole_object(kubectl: Any) -> None:
     assert "(Conflict)" in said
     assert "the object has been modified; please apply your changes to the latest version" in said
     said = kubectl("replace", "--force", "-f", "-", stdin=config("c", "3"))
-    assert said.startswith('configmap "c" deleted')  # newer ones tell the namespace, too
+    assert said.startswith('configmap "c" deleted')  # Newer versions also print the namespace.
     assert said.endswith("configmap/c replaced\n")
     assert kubectl.get("configmap", "c")["metadata"]["uid"] != uid
     assert "(NotFound)" in kubectl("replace", "-f", "-", stdin=config("none"), ok=False)

@@ -16,7 +16,7 @@ from patience import timeout
 
 @pytest.fixture
 def node(kubectl: Any) -> Any:
-    """A node of this test's own, which nothing is scheduled to by itself."""
+    """Create a node for this test alone, on which no pod is scheduled automatically."""
     name = f"n-{kubectl.namespace[:20].strip('-')}"
     room = {"cpu": "4", "memory": "8Gi", "pods": "110"}
     obj = {

@@ -18,7 +18,7 @@ SILENT = {"completion", "config", "options", "plugin", "alpha", "kubectl", "help
 
 
 def commands(*of: str) -> set[str]:
-    """What `kubectl OF --help` lists."""
+    """Return the commands that `kubectl OF --help` lists."""
     kubectl = shutil.which("kubectl")
     if kubectl is None:
         pytest.skip("kubectl is not on PATH: scripts/test installs it")
@@ -28,7 +28,7 @@ def commands(*of: str) -> set[str]:
 
 
 def words(first: str = "") -> set[str]:
-    """The commands that the page names; with `first` the commands below that one."""
+    """Return the commands on the page, or with `first` the subcommands of that command."""
     found: set[str] = set()
     for row, _, _ in ROWS:
         for part in row.split(", "):

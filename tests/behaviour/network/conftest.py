@@ -1,4 +1,4 @@
-"""Makes `lab` importable, and gives the tests here one for each mode of the proxy."""
+"""Makes `lab` importable, and provides a lab for each proxy mode."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster.proxy import modes
 def services(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[object]:
-    """`lab.Services`: a machine with a proxy of this mode for each of its nodes."""
+    """Yield a `lab.Services`: a host whose nodes each have a proxy in this mode."""
     if reason := availability.why_not():
         pytest.skip(reason)
     yield from _services(request.param, tmp_path_factory.mktemp(request.param))

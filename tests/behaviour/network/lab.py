@@ -1,7 +1,8 @@
-"""A machine with the networks of two nodes and their pods, and one outside, for tests of Services.
+"""A network lab for Service tests: a host with two nodes and their pods, and an external host.
 
-All are network namespaces, made by the product's own code, and go with the test. A socket belongs
-to the namespace in which it was made, so servers and clients are sockets of this process.
+All are network namespaces created by the product's own code and removed with the test. A socket
+belongs to the namespace in which it was created, so all servers and clients are sockets of this
+process.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ MACHINE, OUTSIDE = "198.51.100.1", "198.51.100.2"
 PODS_IPV6, SERVICES_IPV6 = "fd00:16::/112", "fd00:17::/112"
 MACHINE_IPV6, OUTSIDE_IPV6 = "fd00:51::1", "fd00:51::2"
 NEAR, BALANCERS = "fd00:52::/64", "fd00:52::/120"
-"""A network of the machine and the one outside, and the addresses in it for load balancers."""
+"""A network shared with the external host, and its addresses for load balancers."""
 
 
 def pod_range(node: str) -> str:
@@ -56,7 +57,7 @@ def pod_range_ipv6(node: str) -> str:
 
 
 def ipv6(pod: str) -> str:
-    """The other address of a pod, where it has two."""
+    """Return the IPv6 address of a dual-stack pod."""
     *_, node, number = pod.split(".")
     return f"fd00:16::{node}{int(number):02x}"
 
@@ -66,8 +67,11 @@ def table(node: str) -> str:
 
 
 class Lab:
-    """`run` works in the machine's network, where a loop runs; `at` in that of a place: a pod's
-    address, "outside" or "machine". `dual`: with both IP families."""
+    """The namespaces of a lab. `dual` enables both IP families.
+
+    `run` executes on an event loop in the host's namespace. `at` executes in the namespace of a
+    place: a pod address, "outside" or "machine".
+    """
 
     def __init__(self, folder: Path, *, dual: bool = False) -> None:
         self._folder, self._loop = folder, asyncio.new_event_loop()
@@ -106,11 +110,11 @@ class Lab:
                 _join(own, "out0", MACHINE_IPV6, OUTSIDE_IPV6)
                 own.add_route(Route(NEAR, index=own.index("out0")))
                 own.add_route(Route("::/0", gateway=OUTSIDE_IPV6))
-        for link in ("all", "out0"):  # nobody is to be told that it is its own way out
+        for link in ("all", "out0"):  # Do not send ICMP redirects.
             Path(f"/proc/sys/net/ipv4/conf/{link}/send_redirects").write_text("0")
 
     def of(self, *ranges: str) -> str:
-        """Those of the lab's families."""
+        """Join the ranges of the IP families that the lab has."""
         return ",".join(ranges[: len(self.families)])
 
     def ranges(self, node: str) -> str:
@@ -120,7 +124,9 @@ class Lab:
         return str(self._folder / node)
 
     def pod(self, node: str, number: int, uid: str = "") -> str:
-        """A new pod's address. It says its address, and whose request it got, at port 8080."""
+        """Create a pod and return its address. On port 8080 it reports its own and the client's
+        address.
+        """
         address = f"{pod_range(node)[:-5]}.{number}"
         networks = PodNetworks(self.data_dir(node), gateways(self.ranges(node)), 1500)
         addresses = self.of(address, ipv6(address)).split(",")
@@ -156,7 +162,7 @@ class Lab:
     def ask(
         self, place: str, address: str, port: int, protocol: str = "TCP", patience_s: float = 2.0
     ) -> tuple[str, str]:
-        """Which pod answers there, and the client's address that it sees. Raises OSError."""
+        """Return the pod that responds, and the client address that it sees. Raises OSError."""
         return self.at(place, partial(_ask, address, port, protocol, seconds(patience_s)))
 
     @contextlib.contextmanager
@@ -172,7 +178,7 @@ class Lab:
     def close(self) -> None:
         for server in self._servers:
             with contextlib.suppress(OSError):
-                server.shutdown(socket.SHUT_RDWR)  # who waits for clients there wakes up
+                server.shutdown(socket.SHUT_RDWR)  # This wakes up a thread blocked in accept.
         self.run(self._clear())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(seconds())
@@ -187,7 +193,7 @@ class Lab:
 
 
 class Services:
-    """A proxy of each node, and what their API says."""
+    """One proxy per node, fed with API objects by the test."""
 
     def __init__(self, lab: Lab, mode: str, scheduler: str = "rr") -> None:
         self.lab, self.mode, self._scheduler = lab, mode, scheduler
@@ -204,7 +210,7 @@ class Services:
         return modes.create(self.mode, system_seams(), settings)
 
     def apply(self, *objects: Object) -> None:
-        """Services and EndpointSlices, in place of those before."""
+        """Replace all Services and EndpointSlices."""
         services = [each for each in objects if "spec" in each]
         slices = [each for each in objects if "spec" not in each]
         for node, proxy in self._proxies.items():
@@ -240,7 +246,7 @@ class Services:
 
 
 def _here(node: str, family: str) -> Here:
-    """The node as its proxy sees it."""
+    """Return the proxy's view of its node."""
     first, at = node == NODES[0], ip_families.BOTH.index(family)
     pods, every = (pod_range, pod_range_ipv6)[at](node), (PODS, PODS_IPV6)[at]
     machine = ((MACHINE, "127.0.0.1"), (MACHINE_IPV6, "::1"))[at] if first else ()
@@ -263,7 +269,7 @@ def service(address: str, protocol: str = "TCP", **spec: Any) -> Object:
 
 
 def endpoints(*addresses: str, protocol: str = "TCP", **conditions: bool) -> Object:
-    """The port 8080 of these pods behind the Service `web`."""
+    """Build an EndpointSlice for the Service `web` with port 8080 of these pods."""
     return {
         "metadata": {"namespace": "default", "name": "x", "labels": {rules.SERVICE_LABEL: "web"}},
         "addressType": ip_families.of(addresses[0]) if addresses else IPV4,
@@ -276,7 +282,7 @@ def endpoints(*addresses: str, protocol: str = "TCP", **conditions: bool) -> Obj
 
 
 def node_of(address: str) -> str:
-    """By its range."""
+    """Return the node whose pod CIDR contains this address."""
     number = address[-3] if ":" in address else address.split(".")[2]
     return NODES[int(number) - 1]
 
@@ -319,7 +325,7 @@ def bound(kind: int, address: str, port: int) -> socket.socket:
 
 
 def _answer_tcp(server: socket.socket, name: str) -> None:
-    """Until the server is shut down."""
+    """Serve clients until the socket is shut down."""
     with server, contextlib.suppress(OSError):
         while True:
             client, address = server.accept()

@@ -1,4 +1,4 @@
-"""Services with IPv6 addresses: what `test_services` tries with IPv4, as far as it differs."""
+"""Services with IPv6 addresses: the cases of `test_services` that differ from IPv4."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def test_a_local_policy_keeps_pods_to_their_nodes_and_ports_to_theirs(
 def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
     dual_stack: Services, pods: tuple[str, str]
 ) -> None:
-    """Those of the other IP family say nothing."""
+    """Ranges of the other IP family have no effect."""
     balanced = {"loadBalancer": {"ingress": [{"ip": "fd00:77::8"}]}}
     ranges = ["192.0.2.0/24", "fd00:99::/64", f"{OUTSIDE_IPV6}/128"]
     wanted = service(SERVICE_IPV6, loadBalancerSourceRanges=ranges, status=balanced)

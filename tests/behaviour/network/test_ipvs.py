@@ -1,4 +1,4 @@
-"""The mode `ipvs`: what the kernel has of it. Its traffic is tried by `test_services`."""
+"""The kernel state of the `ipvs` proxy mode. `test_services` tests its traffic."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 def test_the_kernel_balances_by_the_scheduler_of_ones_choice(
     lab: Lab, scheduler: str, pods: int
 ) -> None:
-    """In turn, or by the address of the client."""
+    """Round robin, or by a hash of the client address."""
     services = Services(lab, "ipvs", scheduler)
     wanted = service("10.17.0.5", externalIPs=["203.0.113.7"])
     services.apply(wanted, endpoints("10.16.1.2", "10.16.2.2"))

@@ -1,4 +1,4 @@
-"""Links of pods that are cut, slow, lossy, narrow or out of order, in the kernel."""
+"""Pod link faults in the kernel: partitions, delay, loss, bandwidth limits and reordering."""
 
 from __future__ import annotations
 
@@ -73,7 +73,9 @@ class Links:
             yield sending, getting
 
     def arriving(self, count: int, **settings: Any) -> list[int]:
-        """Of numbers that CLIENT sends to WEB in their order, while its link is broken so."""
+        """Send numbers in order from CLIENT to WEB under this fault, and return those that
+        arrive.
+        """
         with self.datagrams(CLIENT, WEB) as (sending, getting):
             with self.broken(CLIENT, **settings):
                 for number in range(count):
@@ -133,7 +135,7 @@ def test_the_delays_of_both_ends_add_up_each_way(links: Links) -> None:
     with links.broken(WEB, delay_s=0.05), links.broken(CLIENT, delay_s=0.1):
         begun_s = time.monotonic()
         links.lab.ask(CLIENT, WEB, 8080, "UDP", patience_s=10)
-        assert time.monotonic() - begun_s > 0.28  # a lower bound: no machine is too slow for it
+        assert time.monotonic() - begun_s > 0.28  # A lower bound holds on any host, however slow.
 
 
 def test_packets_that_skip_the_delay_overtake_the_others_and_all_arrive(links: Links) -> None:

@@ -47,7 +47,7 @@ class Policies:
         ]
 
     def apply(self, *specs: Object) -> None:
-        """In place of those before. They are in the namespace `default`."""
+        """Replace all policies. They are in the namespace `default`."""
         policies = [
             {"metadata": {"namespace": "default", "name": f"p{number}"}, "spec": spec}
             for number, spec in enumerate(specs)

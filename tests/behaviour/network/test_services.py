@@ -1,4 +1,4 @@
-"""Traffic of Services between pods, their machine and another one, in every mode of the proxy."""
+"""Service traffic between pods, their host and an external host, in every proxy mode."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ EXTERNAL, BALANCED = "203.0.113.7", "203.0.113.8"
 
 @pytest.fixture(scope="module")
 def pods(services: Services) -> tuple[str, str]:
-    """Of two nodes."""
+    """Create one pod on each of two nodes."""
     return services.lab.pod("node-0", 2), services.lab.pod("node-1", 2)
 
 
 @pytest.fixture(autouse=True)
 def _no_change_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
-    """A table that is made anew hides it."""
+    """Fail if an incremental update failed, which a rebuild of the table would hide."""
     yield
     assert "made anew" not in caplog.text
 
 
 def reached(services: Services, client: str, address: str, port: int = 80, **how: str) -> set[str]:
-    """The pods that answer a client there."""
+    """Return the pods that respond to a client at this address."""
     return {services.lab.ask(client, address, port, **how)[0] for _ in range(16)}
 
 
@@ -100,7 +100,7 @@ def test_a_client_stays_with_its_pod_until_its_time_is_over(
     services.apply(service(SERVICE, **sticky(time_s=1)), endpoints(*pods))
 
     def returns() -> bool:
-        """Only if it was silent for that time."""
+        """Session affinity expires only after this long without traffic."""
         time.sleep(1.1)
         return services.lab.ask(client, SERVICE, 80)[0] == first
 
@@ -116,7 +116,7 @@ def test_a_client_has_one_pod_whatever_node_and_address_it_asks(
     services: Services, pods: tuple[str, str]
 ) -> None:
     wanted = service(SERVICE, port={"nodePort": NODE_PORT}, externalIPs=[EXTERNAL], **sticky())
-    services.apply()  # who remembers clients of other tests forgets them
+    services.apply()  # Clear the session affinity left by other tests.
     services.apply(wanted, endpoints(*pods))
     for client in ("outside", *pods):
         (stays,) = reached(services, client, SERVICE)
@@ -225,7 +225,7 @@ def test_only_the_source_ranges_of_a_load_balancer_come_to_its_address(
 def test_a_load_balancer_that_speaks_for_its_clients_is_asked_itself(
     services: Services, pods: tuple[str, str]
 ) -> None:
-    """Its address is that of a server outside."""
+    """The load balancer's address belongs to an external server."""
     services.apply(service(SERVICE, **balanced(ip=OUTSIDE, ipMode="Proxy")), endpoints(*pods))
     services.lab.serve("outside", OUTSIDE, 80)
     assert reached(services, pods[0], OUTSIDE) == {OUTSIDE}
@@ -234,7 +234,7 @@ def test_a_load_balancer_that_speaks_for_its_clients_is_asked_itself(
 def test_a_local_external_policy_does_not_hold_for_clients_in_the_cluster(
     services: Services, pods: tuple[str, str]
 ) -> None:
-    """To them it is as if they had gone out and come back in at any node."""
+    """For these clients it is as if traffic left the cluster and re-entered at any node."""
     local = {"externalTrafficPolicy": "Local", "externalIPs": [EXTERNAL], **balanced()}
     wanted = service(SERVICE, port={"nodePort": NODE_PORT}, **local)
     far = endpoints(*pods)
@@ -245,7 +245,7 @@ def test_a_local_external_policy_does_not_hold_for_clients_in_the_cluster(
         for client in (*pods, "machine"):
             assert reached(services, client, address) == set(pods)
     assert reached(services, pods[0], "10.16.1.1", NODE_PORT) == set(pods)
-    for client in (pods[0], "outside"):  # to another node's port a pod comes from outside
+    for client in (pods[0], "outside"):  # To another node's port, a pod counts as external.
         assert is_refused(services, client, "10.16.2.1", NODE_PORT)
     far["endpoints"] = far["endpoints"][1:]
     services.apply(wanted, far)
@@ -294,7 +294,7 @@ def test_services_answer_behind_a_firewall_that_lets_nothing_pass_and_nothing_in
 def test_what_others_publish_on_the_machine_stays_as_it_is(
     services: Services, pods: tuple[str, str]
 ) -> None:
-    """As Docker does: the same way into the machine, by rules of its own."""
+    """Publishes a port on the host with separate rules, as Docker does."""
     published = f"PREROUTING -d {MACHINE} -p tcp --dport 9999 -j DNAT --to {pods[0]}:8080"
 
     def told(verb: str) -> str:

@@ -29,7 +29,7 @@ def runtime_of(item: pytest.Item) -> str:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """What the table says becomes what must come true: a row that fails as told must fail."""
+    """Apply the table's expectations: a row with a known gap must fail."""
     lines = []
     for item in items:
         mark = item.get_closest_marker("shows")
@@ -56,7 +56,7 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Plane]:
 
 
 USUAL = ("simulated", "process-root" if os.geteuid() == 0 else "process-user")
-"""The others run the same tests again."""
+"""The runtimes of the default suite. The others repeat the same tests."""
 
 
 def _runtime(name: str) -> Any:

@@ -54,7 +54,7 @@ class Collection:
         return {item["metadata"]["name"] for item in items}
 
     def seen_since(self, version: str) -> Iterator[tuple[str, str]]:
-        """(type, name) of every event since then, for a second at most."""
+        """Yield (type, name) for each event after `version`, watching for at most a second."""
         query = f"?watch=1&timeoutSeconds=1&resourceVersion={version}&labelSelector=of%3Dapi-rows"
         _, _, body = self.api.raw("GET", self.path + query)
         for line in body.decode().splitlines():

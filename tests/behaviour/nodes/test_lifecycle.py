@@ -1,4 +1,4 @@
-"""How pods begin and end: init containers, restarts, hooks, probes, messages, deadlines."""
+"""The pod lifecycle: init containers, restarts, hooks, probes, termination messages, deadlines."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def sh(name: str, script: str, **more: Any) -> Object:
 
 
 def as_data(text: str) -> Object:
-    """What a simulated pod does in place of its processes."""
+    """Return metadata that sets a simulated pod's behaviour."""
     return {"annotations": {ANNOTATION: text}}
 
 
@@ -50,7 +50,7 @@ def _inits(node: Node) -> list[Object]:
 
 
 def _ends(node: Node) -> list[Object]:
-    """Of each restart policy one whose container ends well and one whose does not."""
+    """Build one succeeding and one failing pod for each restart policy."""
     return [
         node.pod(
             f"exits-{code}-{policy.lower()}",
@@ -141,7 +141,7 @@ def _probes(node: Node) -> list[Object]:
 
 
 def _grpc(node: Node) -> list[Object]:
-    """Health services, one of which goes bad after two seconds."""
+    """Build pods with gRPC health services, one of which fails after two seconds."""
     server = Path(environment.__file__).with_name("health_server.py").read_text()
     probe = {"grpc": {"port": 5000}, "initialDelaySeconds": 1, "periodSeconds": 1,
              "timeoutSeconds": 60}  # fmt: skip
@@ -164,7 +164,7 @@ def objects_of(node: Node) -> list[Object]:
 
 
 def state(pod: Object, name: str = "main", init: bool = False) -> Object:
-    """Of a container, with `restarts` and `last`; empty before it is reported."""
+    """Return a container's state with `restarts` and `last`, or {} if not yet reported."""
     found = pod["status"].get("initContainerStatuses" if init else "containerStatuses") or ()
     for status in found:
         if status["name"] == name:
@@ -325,7 +325,7 @@ def test_a_hook_runs_before_the_end(pods: Node) -> None:
 
 
 def _asks_server(pods: Node, name: str, when: str) -> None:
-    """A pod whose hook asks the server for a page; the server's log tells of it."""
+    """Run a pod whose hook requests a page, and check for it in the server's log."""
     server = pods.until("hook-server", phase("Running"))
     ip = server["status"]["podIP"]
     eventually(

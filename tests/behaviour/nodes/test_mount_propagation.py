@@ -1,4 +1,4 @@
-"""Mounts that are made in a volume while pods use it: who sees them, by mountPropagation."""
+"""Which pods see new mounts inside a volume, for each mountPropagation mode."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ SEEN = {
     "default": {"default"},
     "host": {"host", "master"},
 }
-"""In whose view the mounts of whom appear; `master` mounts for all, `slave` only looks."""
+"""Whose mounts each party sees. `master` propagates to all, and `slave` only receives."""
 WAYS = {"master": "Bidirectional", "slave": "HostToContainer", "private": "None"}
 FOREVER = "trap 'exit 0' TERM; while :; do sleep 0.1; done"
 
 
 @pytest.fixture
 def folder(node: Node) -> Iterator[Path]:
-    """With a folder for everybody, on a mount of its own that tells of what is mounted below."""
+    """Yield a shared mount that contains a directory for each party."""
     path = Path(node.shared_folder) / "propagation"
     for name in SEEN:
         (path / name).mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Pods as their users meet them: logs, commands, statuses, ephemeral containers, deletion."""
+"""Pods as users see them: logs, exec, statuses, ephemeral containers and deletion."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_containers_of_a_pod_share_a_volume(pods: Node) -> None:
 
 
 HOLD = "mkfifo /tmp/f; (head -c {0} /dev/zero; sleep 1000) >/tmp/f & exec tail -c {0} /tmp/f"
-"""Keeps so many bytes in memory."""
+"""A command that holds the given number of bytes in memory."""
 
 
 @real("a pod's own limit of memory holds for its containers together", needs=("cgroups",))

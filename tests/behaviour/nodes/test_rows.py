@@ -1,4 +1,4 @@
-"""The table of rows says what the tests do: it is compared with their marks."""
+"""The table of rows matches the marks of the tests."""
 
 from __future__ import annotations
 

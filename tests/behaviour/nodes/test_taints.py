@@ -1,4 +1,4 @@
-"""Taints that end pods, and pods that go on nevertheless."""
+"""Taints that evict pods, and pods that tolerate them."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ def follows(pods: Node, folder: str, file: str = "data") -> None:
 
 @pytest.fixture(scope="module")
 def changed(pods: Node) -> Node:
-    """Once the pod has shown what was there before, everything is changed."""
+    """Wait until the pod sees the initial content, then update all objects."""
     running = ("wait", "--for=jsonpath={.status.phase}=Running", "pod/live", timeout())
     pods.kubectl(*running)
     for folder, file in (("configmap", "data"), ("p-secret", "data"), ("p-labels", "word")):

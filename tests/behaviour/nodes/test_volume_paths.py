@@ -17,7 +17,7 @@ FIELD = {"fieldRef": {"fieldPath": "metadata.annotations['path']"}}
 
 
 def _expanded(node: Node, name: str, path: str, script: str = FOREVER) -> Object:
-    """A volume at a path that an annotation says."""
+    """Build a pod whose volume subpath comes from an annotation."""
     container = {
         "name": "main",
         "command": ["sh", "-c", script],
@@ -62,7 +62,7 @@ def _racing(node: Node) -> list[Object]:
 
 
 def _collector(node: Node) -> Object:
-    """Reads the logs of the node as fluent-bit and its like do."""
+    """Build a pod that reads the node's logs as collectors such as Fluent Bit do."""
     folders = ("containers", "pods")
     read = 'until cat "$RAYKUBE_MOUNTS"/var/log/containers/speaker_*_main-*.log; do sleep 0.2; done'
     mounts = [{"name": name, "mountPath": f"/var/log/{name}"} for name in folders]

@@ -1,4 +1,4 @@
-"""A kopf operator with all that kopf has beside plain handlers: webhooks, timers, daemons."""
+"""A kopf operator that uses webhooks, timers and daemons in addition to plain handlers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A kopf operator as its users write them: each Thing gets a ConfigMap and tells of it."""
+"""A typical kopf operator: it creates a ConfigMap for each Thing and reports it."""
 
 from __future__ import annotations
 

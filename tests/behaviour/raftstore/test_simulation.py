@@ -56,7 +56,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed_is() -> None:
     ],
 )
 def test_a_planted_bug_is_found(name: str, first: int) -> None:
-    """`first`: a seed that has shown it. The others are for when it does no more."""
+    """`first` is a seed known to find the bug. The other seeds are a fallback."""
     with planted(name):
         assert any(run_seed(seed).violations for seed in (first, *range(1, 10)))
 

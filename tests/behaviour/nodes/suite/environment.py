@@ -29,7 +29,7 @@ REQUESTS = {"CPU_REQUEST": "requests.cpu", "MEMORY_REQUEST": "requests.memory"}
 
 
 def allocatable(facts: Facts) -> tuple[int, int]:
-    """Whole processors, and bytes of memory."""
+    """Return the node's allocatable CPU in whole cores and memory in bytes."""
     found = facts.node["status"]["allocatable"]
     cpu = found["cpu"]
     cores = -(-int(cpu[:-1]) // 1000) if cpu.endswith("m") else int(cpu)

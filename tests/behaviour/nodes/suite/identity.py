@@ -1,4 +1,4 @@
-"""Who a container's processes are, and what they may do."""
+"""The user, groups and privileges of a container's processes."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ class Plane(api_fixture.RunningApi):  # type: ignore[misc]
         self.core = kubernetes.client.CoreV1Api()
 
     def servers(self, user: str, groups: list[str]) -> Object:
-        """How a component of this name finds the API, and who it is there."""
+        """Return the API client config for a component with this identity."""
         return {"servers": [self.url], **self.authority.issue(user, groups)}
 
     async def _start_others(self, key: str) -> None:
@@ -71,19 +71,19 @@ class Plane(api_fixture.RunningApi):  # type: ignore[misc]
         await self.client.close()
 
     def namespace(self, name: str) -> str:
-        """A new one, once its service account and root certificate are there."""
+        """Create a namespace and wait for its service account and root certificate."""
         self.kubectl("create", "namespace", name)
         for resource, of in (("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")):
             eventually(functools.partial(self.read, resource, of, name))
         return name
 
     def apply(self, namespace: str, *objects: Object) -> None:
-        """Unchecked: kubectl takes as long again to read the schema."""
+        """Apply without validation, since reading the schema would double kubectl's run time."""
         command = ("-n", namespace, "apply", "--validate=ignore", "-f", "-")
         self.kubectl(*command, stdin=yaml.safe_dump_all(objects))
 
     def read(self, resource: str, name: str, namespace: str) -> Object:
-        """An object of the core group, as the server tells it."""
+        """Get an object of the core group from the API server."""
         found: Object = self.call(self.client.get(resource, name, namespace))
         return found
 

@@ -32,7 +32,9 @@ Says = str | Callable[[Facts], str]
 
 @dataclass(frozen=True)
 class Check:
-    """The container runs `script` in sh, and prints `says` (but for white space at its ends)."""
+    """A container that runs `script` in sh and must print `says`, ignoring surrounding
+    whitespace.
+    """
 
     row: str
     script: str
@@ -41,7 +43,7 @@ class Check:
     needs: tuple[str, ...] = ()
     gaps: Mapping[str, str] = field(default_factory=dict)
     lines: str = ""
-    """Only lines that begin like this count, in any order."""
+    """Compare only the lines with this prefix, in any order."""
 
     @property
     def shown(self) -> Shown:
@@ -70,10 +72,12 @@ class Group:
     metadata: Object = field(default_factory=dict)
     objects: tuple[Object, ...] = ()
     beside: tuple[Object, ...] = ()
-    """Containers that are no checks."""
+    """Additional containers that are not checks."""
 
     def made(self, node: Node) -> list[Object]:
-        """Checks that the runtime cannot show are left out; no pod without any."""
+        """Build the objects, omitting checks that the runtime cannot run. No checks means no
+        pod.
+        """
         able = [
             check.made(node, f"c{number}")
             for number, check in enumerate(self.checks)

@@ -31,7 +31,7 @@ REASONS = {
         "init": "the data says how a pod's own containers end: init containers end well",
     },
 }
-"""What a runtime cannot do, and why."""
+"""The features that each runtime lacks, with the reasons."""
 
 RUNTIMES = tuple(REASONS)
 ONLY_REAL = ("root", "image", "cgroups", "grpc")
@@ -40,14 +40,14 @@ REASONS["simulated"] |= {need: REASONS["simulated"]["processes"] for need in ONL
 
 @dataclass(frozen=True)
 class Shown:
-    """Rows that one test shows. `gaps`: why it fails over a runtime, though it should not."""
+    """The rows that one test covers. `gaps` gives the reason for each runtime's known failure."""
 
     rows: tuple[str, ...]
     needs: tuple[str, ...] = ()
     gaps: Mapping[str, str] = field(default_factory=dict)
 
     def reason(self, runtime: str) -> str:
-        """Why the runtime cannot show it; "" if it can."""
+        """Return why the runtime cannot run this test, or "" if it can."""
         known = REASONS.get(runtime, {})
         return next((known[need] for need in self.needs if need in known), "")
 
@@ -65,5 +65,5 @@ def shows(
 
 
 def real(*rows: str, needs: Iterable[str] = (), **more: Mapping[str, str]) -> pytest.MarkDecorator:
-    """The same, where containers must be processes."""
+    """Like `shows`, for tests whose containers must be real processes."""
     return shows(*rows, needs=("processes", *needs), **more)

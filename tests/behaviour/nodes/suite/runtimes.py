@@ -45,16 +45,16 @@ class Node:
     namespace: str
     image: str = "any"
     non_root: Object = field(default_factory=lambda: {"runAsUser": 1000})
-    """A security context of somebody who is not root."""
+    """A security context for a non-root user."""
     http_server: str = ""
-    """A command for sh that serves the working folder at $POD_IP:8080."""
+    """A shell command that serves the working directory at $POD_IP:8080."""
     service_ip: str = ""
-    """Of a Service in the namespace, which was there before the node: fooservice, port 8765."""
+    """The IP of fooservice (port 8765), a Service in the namespace that predates the node."""
     shared_folder: str = ""
-    """On the machine, for everybody; it goes with the node."""
+    """A world-writable host directory that is removed with the node."""
 
     def pod(self, name: str, *containers: Object, **more: Any) -> Object:
-        """With `metadata` and fields of the spec, for this node alone."""
+        """Build a pod pinned to this node. `more` holds `metadata` and spec fields."""
         metadata = {"name": name, "labels": {"app": name}} | more.pop("metadata", {})
         named = [{"image": self.image} | container for container in containers]
         inits = [{"image": self.image} | c for c in more.pop("initContainers", ())]
@@ -79,7 +79,7 @@ class Node:
         return self.plane.logs(self.namespace, pod, container, **options)
 
     def until(self, name: str, check: Any) -> Object:
-        """The pod, once `check(pod)` is true of it."""
+        """Wait until `check(pod)` is true, and return the pod."""
 
         def now() -> Object | None:
             found = self.read(name)
@@ -89,7 +89,7 @@ class Node:
         return eventually(now)
 
     def shell(self, pod: str, script: str, container: str = "") -> str:
-        """What a command in the pod prints, by kubectl exec."""
+        """Run a script in the pod with kubectl exec and return its output."""
         where = ["-c", container] if container else []
         return self.kubectl("exec", pod, *where, "--", "sh", "-c", script)
 
@@ -144,7 +144,7 @@ OWN_NETWORKS = {
 def kubelet_process(
     plane: Plane, name: str, number: int, user: int | None = None, **more: Any
 ) -> Iterator[KubeletProcess]:
-    """Everything of it is gone after the block."""
+    """Run a kubelet process, and remove it and its files when the block exits."""
     folder = Path(tempfile.mkdtemp(prefix="rk-node-"))
     folder.chmod(0o755)
     data_dir = str(folder / "data")
@@ -163,7 +163,7 @@ def kubelet_process(
 
 
 def _give(folder: Path, config: Object, user: int) -> None:
-    """Its folder and the keys that it needs, to another user."""
+    """Give another user ownership of the kubelet's directory and keys."""
     os.chown(folder, user, user)
     for files in (config["client"], config["tls"]):
         for part in ("ca", "cert", "key"):

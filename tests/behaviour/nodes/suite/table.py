@@ -1,9 +1,9 @@
-"""The table of rows, ROWS.md, as the marks of the tests say it.
+"""Generates ROWS.md, the table of rows, from the marks of the tests.
 
-usage: python tests/behaviour/nodes/suite/table.py    (writes ROWS.md anew)
+usage: python tests/behaviour/nodes/suite/table.py
 
-Marks are what runs: where a cell says "yes" the test must pass over that runtime, where it says
-"fails" it must fail, and where it says why not it is skipped with that reason.
+The marks also control the run. Where a cell says "yes" the test must pass on that runtime, where it
+says "fails" it must fail, and where it gives a reason it is skipped.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ ELSEWHERE = {
     "[sig-node] Pods should support retrieving logs from the container over websockets":
         "behaviour/test_streams_clients.py::test_logs_come_over_websockets",
 }  # fmt: skip
-"""Rows of the API that tests of other folders show."""
+"""API rows that are covered by tests in other directories."""
 
 HEAD = """# The behaviour of nodes, row by row
 
@@ -43,7 +43,7 @@ says why there is no "yes"; what "fails" must fail, or its test does.
 
 
 def collected() -> dict[tuple[str, str], Cells]:
-    """(row, test) -> runtime -> "yes" or why not; asked of pytest, which collects the folder."""
+    """Collect the tests with pytest, and map (row, test) to "yes" or a reason for each runtime."""
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "rows.json"
         done = subprocess.run(

@@ -24,7 +24,7 @@ def _plain(source: Object) -> Object:
 
 
 def _projected(source: Object) -> Object:
-    """The same as the one source of a projected volume: the mode belongs to the volume."""
+    """Wrap a volume source in a projected volume, moving its default mode to the volume."""
     ((kind, said),) = source.items()
     inner = {k: v for k, v in said.items() if k != "defaultMode"}
     if kind == "secret":
@@ -46,7 +46,7 @@ def _as_non_root(container: Object) -> Callable[[Node], Object]:
 
 
 def _object_checks(subject: str, pod: str) -> tuple[Check, ...]:
-    """What ConfigMaps and Secrets have in common."""
+    """Return the checks that ConfigMaps and Secrets share."""
     start = f"{subject} should be consumable"
     twice = "in multiple volumes in the same pod" if pod == "configMap" else (
         "in multiple volumes in a pod")  # fmt: skip
@@ -216,7 +216,7 @@ def _downward(subject: str, name: str, wrap: Wrap) -> Group:
 
 
 def _empty_dirs() -> Group:
-    """A file of each mode by root and by somebody else, on disk and in memory."""
+    """Check each file mode as root and as non-root, on disk and in memory."""
     checks = []
     for medium, needs in (("default", ()), ("tmpfs", ("root",))):
         mount = mounted(**{medium: "/v"})
