@@ -175,6 +175,8 @@ _INERT_PLUGINS = frozenset(
     | {"PodGroupWorkloadExists"}
 )
 """Upstream's admission plugins that do nothing with the default feature gates."""
+_UPSTREAM_GATES = {"MaxUnavailableStatefulSet": False}
+"""Upstream's defaults for the gates that a raykube cluster enables."""
 
 
 @dataclass(frozen=True)
@@ -211,6 +213,7 @@ def translate(words: Sequence[str], *, whole_cluster: bool) -> Translation:
     if "etcd-servers" not in flags:
         raise ValueError("--etcd-servers must be specified")
     warnings += feature_gates.check(settings.get("feature_gates", {}), whole_cluster=whole_cluster)
+    settings["feature_gates"] = _UPSTREAM_GATES | settings.get("feature_gates", {})
     settings["runtime_config"], more = runtime_config.resolve(settings.get("runtime_config", {}))
     last = {name: values[-1] for name, values in flags.items()}
     _complete_address(

@@ -61,11 +61,11 @@ async def _update(call: Call, config: Object, writer: Writer) -> Written:
 
 async def _create(call: Call, config: Object, writer: Writer) -> Written:
     metadata = config["metadata"]
-    bodies.require_name(config, call.target.name)
     if metadata.get("uid") or metadata.get("resourceVersion"):
         what = "uid" if metadata.get("uid") else "resourceVersion"
         text = f"{what} mismatch: the provided object specified {what} {metadata[what]}, and no "
         raise status.conflict(call.resource, call.target.name, text + "existing object was found")
+    bodies.require_name(config, call.target.name)
     new = await offload.compute(onto, call, None, config, writer)
     obj = await offload.compute(_conformed, call, new)
     await call.admit("create", obj, None)

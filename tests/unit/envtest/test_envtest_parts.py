@@ -30,7 +30,8 @@ def test_repeated_flags_accumulate_in_every_spelling():
     read = settings.read(ApiServerSettings, result.settings)
     assert read.enable_admission_plugins == ["AlwaysPullImages", "NodeRestriction"]
     assert read.disable_admission_plugins == []
-    assert read.feature_gates == {"WatchList": True, "MutatingAdmissionPolicy": False}
+    gates = {"WatchList": True, "MutatingAdmissionPolicy": False}
+    assert read.feature_gates == gates | {"MaxUnavailableStatefulSet": False}
     assert (read.anonymous, read.event_ttl_s) == (True, 5400)
     assert read.oidc == [{"issuer_url": "https://issuer.test", "client_id": "c"}]
     assert (result.verbose, result.warnings) == (True, [])
