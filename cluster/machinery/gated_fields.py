@@ -74,6 +74,10 @@ def drop(new: Object, old: Object | None, features: Sequence[Sequence[Path]]) ->
             if holders and not any(_holders(old or {}, each) for each in paths):
                 for holder in holders:
                     del holder[path[-1]]
+                if path[-1] == "stopSignal":  # Upstream also removes an emptied lifecycle.
+                    for container in _holders(new, path[:-1]):
+                        if not container["lifecycle"]:
+                            del container["lifecycle"]
 
 
 def _holders(value: Any, path: Path, depth: int = 0) -> list[Object]:

@@ -86,6 +86,13 @@ def normal(value: Any) -> Any:
     return [normal(each) for each in value] if isinstance(value, list) else value
 
 
+def without_blanks(value: Any) -> Any:
+    """Drop empty strings. JSON shows some of them, and our protobuf decoder omits them."""
+    if isinstance(value, dict):
+        return {key: without_blanks(each) for key, each in value.items() if each != ""}
+    return [without_blanks(each) for each in value] if isinstance(value, list) else value
+
+
 def untyped_claims(found: dict[str, Any]) -> dict[str, Any]:
     """Remove the type fields of a StatefulSet's claim templates, which protobuf omits."""
     for claim in (found.get("spec") or {}).get("volumeClaimTemplates") or ():
@@ -121,7 +128,8 @@ def test_every_stored_kind_is_created_and_read_in_protobuf(api: Any, key: str) -
     assert (found["apiVersion"], found["kind"]) == (resource.api_version, resource.kind)
 
     def same() -> bool:
-        return decoded(api, "GET", path)[1] == untyped_claims(api.json("GET", path)[1])
+        in_json = untyped_claims(api.json("GET", path)[1])
+        return bool(without_blanks(decoded(api, "GET", path)[1]) == without_blanks(in_json))
 
     def same_lists() -> bool:
         listed, in_json = decoded(api, "GET", collection)[1], api.json("GET", collection)[1]

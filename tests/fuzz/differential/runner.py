@@ -33,7 +33,7 @@ _IDLE_S = 10
 
 
 class SetupError(Exception):
-    """A request that prepares or cleans up a run failed."""
+    """A connection broke, or a request that prepares or cleans up a run failed."""
 
 
 class Server:
@@ -70,9 +70,10 @@ class Server:
             connection.request(request.method, request.url, body, headers | self._headers)
             response = connection.getresponse()
             text = response.read().decode()
-        except BaseException:
+        except (OSError, http.client.HTTPException) as error:
             connection.close()  # The cleanup then starts with a new connection.
-            raise
+            target = f"{request.method} {request.url} on {self.address}"
+            raise SetupError(f"{target}: {error!r}") from error
         warnings = _WARNING.findall(", ".join(response.headers.get_all("Warning") or ()))
         return response.status, text, [each.replace('\\"', '"') for each in warnings]
 

@@ -162,7 +162,7 @@ def test_fields_of_disabled_features_are_dropped(api: RunningApi) -> None:
     spec["updateStrategy"] = {"rollingUpdate": {"maxUnavailable": 2}}
     stored = Subject(api, "StatefulSet").create(spec=spec).body["spec"]
     assert stored["updateStrategy"]["rollingUpdate"] == {"partition": 0}
-    assert stored["template"]["spec"]["containers"][0]["lifecycle"] == {}
+    assert "lifecycle" not in stored["template"]["spec"]["containers"][0]
 
 
 # -- managedFields and apply ---------------------------------------------------------------------
