@@ -1,4 +1,4 @@
-"""How tests are dealt out to processes that run side by side, and what all of them share."""
+"""Distribution of tests over parallel workers, and the fixtures that all tests share."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ os.environ["PYTHONPATH"] = os.pathsep.join(
     filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")])
 )
 
-# How long an example takes says how busy the machine is.
+# An example's duration only reflects the host's load, so there is no deadline.
 settings.register_profile("usual", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("usual")
 
-# Tests of these folders share a cluster that takes seconds to start.
+# Tests in these directories share a cluster that takes seconds to start.
 TOGETHER = ("tests/behaviour/kubectl/", "tests/behaviour/cluster/")
-# Files in them whose tests start clusters of their own.
+# Files in those directories whose tests start their own clusters.
 OWN_CLUSTERS = re.compile(r"tests/behaviour/cluster/test_(dual_stack|rootless|start_stop)\.py")
-# What comes first: the quickest, then the longest, so that the many short ones fill up the end.
+# The quickest tests run first and then the longest, so that the many short ones fill the end.
 ORDER = (
     "tests/unit/",
     "tests/fuzz/",
@@ -41,14 +41,14 @@ ORDER = (
     "tests/behaviour/",
     "tests/bench/",
 )
-# Each of these tests makes all that it needs, and is long.
+# These tests are long and self-contained.
 ALONE = re.compile(r"tests/behaviour/.*test_\w*simulation\.py")
 # The suite of nodes has a node for each runtime.
 RUNTIME = re.compile(r"tests/behaviour/nodes/.*\[(cri|process-root|process-user|simulated)\b")
 
 
 def group_of(test: str) -> str:
-    """Tests of one group run in one process, one after another. `test` is a node ID of pytest."""
+    """Return the group of a pytest node ID. The tests of a group run sequentially in one worker."""
     if found := RUNTIME.match(test):
         return found[1]
     if ALONE.match(test):
@@ -90,7 +90,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 
 @pytest.fixture(scope="session", autouse=True)
 def kubectl_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """What kubectl and helm remember of clusters goes with them, not to ~/.kube."""
+    """Keep the caches of kubectl and helm in a temporary directory instead of ~/.kube."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("KUBECACHEDIR", str(tmp_path_factory.mktemp("kubectl")))
         yield
@@ -98,7 +98,7 @@ def kubectl_cache(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_timeout_set_timer(settings: Any) -> Generator[None, Any, Any]:
-    """The time that pytest gives a test grows as all limits do, see `patience`."""
+    """Scale pytest's timeout like all other limits: see `patience`."""
     result = yield
     fail, limit = signal.getsignal(signal.SIGALRM), Limit(settings.timeout)
 
@@ -108,14 +108,14 @@ def pytest_timeout_set_timer(settings: Any) -> Generator[None, Any, Any]:
         elif callable(fail):
             fail(*signalled)
 
-    if callable(fail):  # else a thread looks after the time
+    if callable(fail):  # Otherwise a thread enforces the timeout.
         signal.signal(signal.SIGALRM, look)
     return result
 
 
 @pytest.fixture(scope="session", autouse=True)
 def no_registries() -> Iterator[None]:
-    """`raykube up` in tests: pods run on the machine's files, and nobody's registry is asked."""
+    """Make pods of `raykube up` use the host's files, so that no real registry is contacted."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RAYKUBE_HOST_FILES", "always")
         yield

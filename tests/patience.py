@@ -1,8 +1,8 @@
-"""How long tests wait for an event, on whatever machine they run.
+"""Timeouts for tests that scale with the speed of the host.
 
-Limits are given in seconds of a usual machine that does nothing else. They grow with how slow this
-one is, looked at again when a wait is about to fail: that happens only where the machine had
-processor time to give. They cost nothing where the event comes.
+Limits are given in seconds on a typical idle host. They grow with this host's slowness, which is
+measured again before a wait fails, so a wait fails only if the host had CPU time to spare. A
+generous limit costs nothing when the event occurs.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from typing import Any
 
 # Ample for whatever a test waits for: most events come within a second.
 USUAL_S = 60.0
-# Where a test is not about elections, nobody takes over however long a process is held up.
+# In tests that are not about elections, no standby takes over however long a process stalls.
 ELECTION = {"lease_s": 120.0, "renew_s": 100.0, "retry_s": 1.0}
-SLOWEST = 10.0  # an event that never comes is to end the run on any machine
-STEPS, STEPS_TAKE_S = 20_000, 0.003  # how long the work of `slowness` takes on a usual machine
+SLOWEST = 10.0  # A missing event must still fail the run on any host.
+STEPS, STEPS_TAKE_S = 20_000, 0.003  # The duration of the work in `slowness` on a typical host.
 
 
 def slowness() -> float:
-    """How many times longer than usual things take now: slow processors, or busy ones."""
+    """Return the current slowdown factor due to slow or busy CPUs."""
     begun_s, total = time.perf_counter(), 0
     for number in range(STEPS):
         total += number * number % 7
@@ -39,38 +39,43 @@ def _slowness_of(_moment: int) -> float:
 
 
 def seconds(usual_s: float = USUAL_S) -> float:
-    """A limit for what takes a number and cannot be told later that the machine became slower."""
+    """Return a scaled limit, for APIs that take a fixed timeout which cannot be extended later."""
     return usual_s * _slowness_of(int(time.monotonic() / 5))
 
 
 def timeout(usual_s: float = USUAL_S) -> str:
-    """The option of kubectl, helm and raykube that ends a wait whose event does not come."""
+    """Return a scaled `--timeout` option for kubectl, helm and raykube."""
     return f"--timeout={seconds(usual_s):.0f}s"
 
 
 class Limit:
-    """Begins when it is made."""
+    """A time limit that starts when it is created."""
 
     def __init__(self, usual_s: float = USUAL_S) -> None:
         self.usual_s = usual_s
         self._begun_s = time.monotonic()
 
     def left_s(self) -> float:
-        """Not above 0 once the time is over."""
+        """Return the remaining time, which is at most 0 once the limit has expired."""
         passed_s = time.monotonic() - self._begun_s
         left_s = self.usual_s - passed_s
         return left_s if left_s > 0 else self.usual_s * slowness() - passed_s
 
     def pause_s(self, what: object, seen: object) -> float:
-        """How long to wait before looking again: looking costs what others need. Fails if the time
-        is over. `what` may be a function that gives it."""
+        """Return the polling interval, which grows to save CPU. Fails if the limit has expired.
+
+        `what` describes the awaited event, and may be a function that returns the description.
+        """
         if self.left_s() <= 0:
             raise AssertionError(f"not in time: {what() if callable(what) else what} ({seen})")
         return min(1.0, max(0.02, (time.monotonic() - self._begun_s) / 10))
 
 
 def eventually(check: Callable[[], Any], what: object = None, usual_s: float = USUAL_S) -> Any:
-    """What `check` gives once that is true; it may raise until then. `what` is for the failure."""
+    """Poll `check`, ignoring its exceptions, and return its first true result.
+
+    `what` describes the awaited event in the failure message.
+    """
     limit = Limit(usual_s)
     while True:
         try:
@@ -98,7 +103,7 @@ async def comes_true(
 
 @asynccontextmanager
 async def within(usual_s: float = USUAL_S) -> AsyncIterator[None]:
-    """`asyncio.timeout` with such a limit."""
+    """Like `asyncio.timeout`, with a scaled limit."""
     limit, loop = Limit(usual_s), asyncio.get_running_loop()
 
     def look() -> None:

@@ -1,7 +1,7 @@
-"""Syntax trees of Python's sources, in processes where other threads run too.
+"""Parses Python sources safely in processes that run other threads.
 
-Python up to 3.11 loses count of a tree's depth when the garbage collector lets another thread make
-one meanwhile: "AST constructor recursion depth mismatch" (python/cpython#106905).
+Up to Python 3.11, the AST depth count is corrupted if the garbage collector lets another thread
+parse meanwhile: "AST constructor recursion depth mismatch" (python/cpython#106905).
 """
 
 from __future__ import annotations

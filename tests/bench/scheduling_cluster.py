@@ -189,7 +189,7 @@ class Bench:
 
 
 def _tell(case: Case, own: Sequence[Measured], peer: Sequence[Measured], **facts: Any) -> None:
-    """Medians of all rounds, and what the last one cost."""
+    """Report the medians of all rounds, and the resource usage of the last round."""
     last, count = own[-1], own[-1].pods
     all_ms = {kind: round(s * 1e3 / count, 2) for kind, s in last.spent.cpu_s.items()}
     others = all_ms.pop(MACHINE) - sum(all_ms.values())
@@ -215,7 +215,7 @@ def _tell(case: Case, own: Sequence[Measured], peer: Sequence[Measured], **facts
 async def _compare(
     sides: Sequence[Bench], cases: Sequence[Case], rounds: int, **facts: Any
 ) -> None:
-    """Each case on ours and then on the peer, if there is one, in every round."""
+    """In every round, run each case on our cluster and then on the peer, if any."""
     for side in sides:
         await side.begin()
     for number, case in enumerate(cases):
@@ -234,9 +234,9 @@ class Settings:
     fleets: int
     members: int
     most_pods: int
-    """Measured ones of a case."""
+    """The maximum number of measured pods per case."""
     peer: str
-    """A kubeconfig. Its nodes are objects that nobody keeps alive, so ours are then, too."""
+    """The peer's kubeconfig. Its nodes are bare objects, so ours are too when it is set."""
     rounds: int
 
 

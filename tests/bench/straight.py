@@ -1,4 +1,4 @@
-"""Pods in a container manager with nothing of ours: three CRI calls each, on its socket."""
+"""A baseline that starts pods with three direct CRI calls each, without raykube."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ TIMEOUT_S = 120.0
 
 
 class Straight:
-    """Pods of an image that has a shell, as `real_nodes.Starts` asks for them. `folder`: logs."""
+    """Starts the same pods as `real_nodes.Starts`. Their logs go to `folder`."""
 
     def __init__(self, client: CriClient, image: Image, folder: str) -> None:
         self._client, self._image, self._folder = client, image, folder
         self._number = 0
 
     async def measure(self, at_once: int, rounds: int) -> float:
-        """The p99 in seconds, from the first call for a pod until its container runs."""
+        """Return the p99 latency in seconds from a pod's first call until its container runs."""
         taken: list[float] = []
         for _ in range(rounds):
             start_s, sandboxes = time.perf_counter(), list[str]()
@@ -85,7 +85,7 @@ async def _open(endpoint: str, reference: str) -> AsyncIterator[Straight]:
 async def measure(
     endpoint: str, image: str, shapes: Sequence[tuple[int, int]]
 ) -> Mapping[int, float]:
-    """The p99 by how many pods start at once; `shapes` says how often."""
+    """Return the p99 latency for each number of concurrent starts in `shapes`."""
     async with _open(endpoint, image) as straight:
-        await straight.measure(2, 1)  # what is only done once is done
+        await straight.measure(2, 1)  # Warm up.
         return {at_once: await straight.measure(at_once, rounds) for at_once, rounds in shapes}

@@ -1,10 +1,9 @@
-"""A cluster over several hosts with thousands of simulated nodes on each.
+"""A multi-host cluster with thousands of simulated nodes on each host.
 
 usage: scripts/stress [--hosts 2] [OPTION of scripts/bench nodes...]
 
-The hosts are network namespaces of this machine (root is needed) with a raylet each; the parts of
-the cluster, and a fleet of simulated nodes per host, are spread over them. What is measured there
-is what `scripts/bench nodes` measures.
+The hosts are network namespaces with a raylet each, which requires root. The cluster's components
+and one fleet per host are spread over them. The measurements are those of `scripts/bench nodes`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The benchmarks of the API server run and tell their figures; how high they are is not judged."""
+"""The API server benchmarks run and print results. The values are not checked."""
 
 from __future__ import annotations
 

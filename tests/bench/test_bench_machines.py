@@ -1,4 +1,4 @@
-"""The benchmark of recovery times tells what went wrong."""
+"""The recovery time benchmark reports failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`scripts/bench requests` runs and tells its figures; how high they are is not judged."""
+"""`scripts/bench requests` runs and prints results. The values are not checked."""
 
 from __future__ import annotations
 

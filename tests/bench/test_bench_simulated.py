@@ -1,4 +1,4 @@
-"""The benchmarks on simulated nodes run and tell their figures; how high they are is not judged."""
+"""The benchmarks on simulated nodes run and print results. The values are not checked."""
 
 from __future__ import annotations
 

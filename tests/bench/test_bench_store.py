@@ -1,4 +1,4 @@
-"""The benchmarks run and tell their figures; how high they are is not judged here."""
+"""The store benchmarks run and print results. The values are not checked."""
 
 from __future__ import annotations
 

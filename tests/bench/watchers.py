@@ -12,7 +12,7 @@ READER = "watch_reader"
 
 
 class Reader:
-    """What has come so far."""
+    """Counts the events received so far."""
 
     def __init__(self, output: asyncio.StreamReader) -> None:
         self.events = self.bytes = 0
@@ -26,7 +26,7 @@ class Reader:
         raise RuntimeError("a watch has ended")
 
     async def wait(self, events: int) -> None:
-        """Until so many have come. Raises TimeoutError."""
+        """Wait until this many events have arrived. Raises TimeoutError."""
         async with asyncio.timeout(60):
             while self.events < events:
                 self.changed.clear()
@@ -43,7 +43,7 @@ def compile_reader(folder: pathlib.Path) -> None:
 async def watching(
     folder: pathlib.Path, host: str, port: str, user: Mapping[str, str], target: str, number: int
 ) -> AsyncIterator[Reader]:
-    """So many watches of one target; all of them are answered at the start."""
+    """Open `number` watches of one target, and yield once all are established."""
     command = [str(folder / READER), host, port, user["cert"], user["key"], str(number), target]
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe)

@@ -1,5 +1,4 @@
-"""A whole cluster to measure: brought up by the command, its processes' CPU time and memory, and
-the requests that its API servers have answered."""
+"""A full cluster for benchmarks, with its CPU time, memory and API request counts."""
 
 from __future__ import annotations
 
@@ -46,13 +45,13 @@ class Usage:
 
 
 def cpu_s(pid: int) -> float:
-    """Of a process, since its start."""
+    """Return a process's CPU time since it started."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
 
 
 def _busy_s() -> float:
-    """Of all processors of this machine, whoever used them."""
+    """Return the busy time of all CPUs of this host."""
     user, nice, system, _, _, irq, soft_irq, *_ = map(
         int, Path("/proc/stat").read_text().split("\n")[0].split()[1:]
     )
@@ -60,13 +59,13 @@ def _busy_s() -> float:
 
 
 def used_mb() -> int:
-    """Memory of this machine that is not available."""
+    """Return the host's memory in use, in MB."""
     total, available = node_usage.memory()
     return (total - available) // 1_000_000
 
 
 class Reached:
-    """A cluster by its kubeconfig: what can be measured of any."""
+    """Any cluster, accessed and measured through its kubeconfig."""
 
     def __init__(self, kubeconfig: str) -> None:
         self.kubeconfig = kubeconfig
@@ -80,7 +79,7 @@ class Reached:
         return Usage({MACHINE: _busy_s(), "load generator": time.process_time()}, {})
 
     async def none_left(self, resource: str, namespace: str = "", fields: str = "") -> None:
-        """Wait until no object matches; asked so that the answer is short."""
+        """Wait until no object matches, listing at most one to keep responses small."""
         while (await self.client.list(resource, namespace, field_selector=fields, limit=1))[
             "items"
         ]:
@@ -88,7 +87,7 @@ class Reached:
 
 
 class Whole(Reached):
-    """`raykube up` in a home of its own."""
+    """A cluster started with `raykube up` in its own home directory."""
 
     def __init__(self, home: str) -> None:
         super().__init__(f"{home}/kubeconfig")
@@ -109,19 +108,19 @@ class Whole(Reached):
         self.raykube("up", "--wait", "120s", "--kubeconfig", self.kubeconfig, *options)
 
     def facts(self, kind: str) -> list[dict[str, Any]]:
-        """What the components of a kind say of themselves, at most a second old."""
+        """Return the facts that components of this kind report, at most a second old."""
         found = discovery.read(self.folder).values()
         return [entry["facts"] for entry in found if entry["kind"] == kind]
 
     def _processes(self) -> Iterator[tuple[str, int]]:
-        """Of the components on this machine."""
+        """Yield the kind and PID of each component on this host."""
         home = json.loads(Path(self.folder, "cluster.json").read_text()).get("home", "")
         for entry in discovery.read(self.folder).values():
             if entry.get("pid") and home in ("", entry.get("host", home)):
                 yield entry["kind"], entry["pid"]
 
     def memory_mb(self) -> dict[str, float]:
-        """Resident, by kind."""
+        """Return resident memory by component kind."""
         found: Counter[str] = Counter()
         for kind, pid in self._processes():
             found[kind] += resident_bytes(pid)
@@ -139,7 +138,7 @@ class Whole(Reached):
 
     @contextlib.asynccontextmanager
     async def measured(self, name: str, objects: int) -> AsyncIterator[None]:
-        """Tell how long the block took, and what it cost for each of its objects."""
+        """Report the block's duration and its cost per object."""
         before, start_s = await self.usage(), time.perf_counter()
         yield
         duration_s = time.perf_counter() - start_s
@@ -175,10 +174,10 @@ def whole(*options: str) -> Iterator[Whole]:
             cluster.up(*options)
             yield cluster
         finally:
-            with contextlib.suppress(RuntimeError):  # it never came up
+            with contextlib.suppress(RuntimeError):  # The cluster never started.
                 cluster.raykube("down", "-q")
 
 
 def tell_shape(**facts: Any) -> None:
-    """A first line that says what is measured."""
+    """Print a first line that describes the benchmark's setup."""
     print(json.dumps({"measured": facts}), flush=True)

@@ -1,6 +1,6 @@
-"""Writes to a cluster until its standard input ends, then prints what became of the writes.
+"""Writes to a cluster until standard input closes, then prints the outcome of the writes.
 
-usage: writing.py KUBECONFIG NAMESPACE. Its first line says that it has begun.
+usage: writing.py KUBECONFIG NAMESPACE. The first output line signals that writing has begun.
 """
 
 from __future__ import annotations

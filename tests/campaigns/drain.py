@@ -49,7 +49,9 @@ server.server_close()
 
 
 def application(name: str, graceful: bool) -> list[dict[str, Any]]:
-    """A Deployment of two on different nodes, its Service and its budget."""
+    """Return a Deployment with two pods on different nodes, its Service and its disruption
+    budget.
+    """
     labels = {"app": name}
     container: dict[str, Any] = {
         "name": "c", "image": HOST_NAME, "command": ["python3", "-c", SERVER],
@@ -84,7 +86,7 @@ def _object(api_version: str, kind: str, name: str, **spec: Any) -> dict[str, An
 
 
 APPLICATIONS = {"with-hook": False, "graceful": True}
-"""Names, and whether they finish what they have begun by themselves."""
+"""Application names, and whether each finishes its in-flight requests by itself."""
 
 
 def _deploy(folder: str) -> None:

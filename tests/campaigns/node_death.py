@@ -31,7 +31,7 @@ from cluster.machinery.meta import Object
 
 NAME = "node-death"
 RESTART_S = 3.0
-"""Until the supervisor has seen that the managers ended."""
+"""Time for the supervisor to notice that the managers have exited."""
 WITHIN_S, REPLACED_S = 5.0, 30.0
 DEFAULT_GRACE_S = 50.0
 UNREACHABLE = "node.kubernetes.io/unreachable"
@@ -60,12 +60,12 @@ def application(toleration_s: int) -> Object:
 
 
 class Observed:
-    """When things were first seen, on this process's monotonic clock; set by informers."""
+    """The times at which informers first saw each event, on this process's monotonic clock."""
 
     def __init__(self) -> None:
         self.node, self.pod = "", ""
         self.renewed_s: dict[str, float] = {}
-        """By node: its last sign of life."""
+        """The time of each node's last lease renewal."""
         self.marks: dict[str, float] = {}
         self.changed = asyncio.Event()
 
@@ -171,7 +171,7 @@ def _tell(seen: Observed, grace_s: float, toleration_s: int) -> bool:
 
 
 def shorten(folder: str, grace_s: float) -> None:
-    """Give the managers another grace period; each starts again."""
+    """Set the managers' node grace period, which restarts them."""
     for name, entry in discovery.read(folder).items():
         if entry["kind"] == "controller-manager":
             settings = {"node_grace_s": grace_s}
@@ -186,7 +186,7 @@ def shorten(folder: str, grace_s: float) -> None:
 @click.option("--grace", default=0.0, help="set the managers' grace period, in seconds")
 @click.option("--toleration", default=300, show_default=True, help="of the pod, in seconds")
 def main(folder: str, grace: float, toleration: int) -> None:
-    """Power a node of the cluster in FOLDER off, and time what follows."""
+    """Power off a node of the cluster in FOLDER, and time the recovery."""
     if grace:
         shorten(folder, grace)
     passed = asyncio.run(run(folder, grace or DEFAULT_GRACE_S, toleration))

@@ -1,8 +1,8 @@
-"""A machine that loses its power under load, again and again: `raykube up` brings everything back.
+"""Repeated host power failures under load: `raykube up` must restore everything.
 
-Every process of the cluster and of its pods is killed at once, and mounts and networks go, as they
-do with a machine. Prints a JSON line for each time: how long until the API server and the
-application answered, and what was acknowledged and is lost. Exits with 1 if anything is.
+All processes of the cluster and its pods are killed at once, and mounts and networks are removed,
+as in a reboot. Each round prints a JSON line with the recovery times of the API server and the
+application, and any lost acknowledged writes. Exits with 1 if a write was lost.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Ledger:
             await asyncio.sleep(PERIOD_S)
 
     def ask(self, line: bytes | None = None) -> str | None:
-        """None: no answer."""
+        """Send a request and return the response body, or None if there is no response."""
         try:
             with urllib.request.urlopen(self.url, line, timeout=5) as answer:
                 return str(answer.read().decode())
@@ -59,7 +59,7 @@ class Ledger:
 
 
 def power_cut(folder: str) -> int:
-    """Returns how many processes of the control plane and the nodes there were."""
+    """Kill all control plane and node processes, and return their number."""
     head = ray_head.load(folder)
     pids = ray_head.processes(head) if head is not None else []
     for pid in pids:
@@ -71,7 +71,7 @@ def power_cut(folder: str) -> int:
 
 
 async def _load(folder: str, ledger: Ledger) -> Writer:
-    """Writes to the API and to the application until just before the power is cut."""
+    """Write to the API and to the application, and cut the power during the load."""
     config = ClientConfig.from_kubeconfig(str(Path(folder, "kubeconfig")))
     writer = Writer(config, system_seams(), "default")
     async with alongside(writer.run(), ledger.run()):

@@ -1,8 +1,9 @@
-"""New HTTP connections at a steady rate to one address, until standard input ends.
+"""Opens HTTP connections to one address at a steady rate until standard input closes.
 
 usage: python -m campaigns.request_load HOST PORT PER_SECOND
 
-Prints a JSON object: how many got an answer, how many failed and why, and the lines of the answers.
+Prints a JSON object with the number of responses, the failures by cause, and the responses' last
+lines.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class Answers:
     failed: int = 0
     errors: Counter[str] = field(default_factory=Counter)
     lines: Counter[str] = field(default_factory=Counter)
-    """The last line of each answer."""
+    """The last line of each response."""
 
 
 async def ask(host: str, port: int, answers: Answers) -> None:
@@ -49,7 +50,7 @@ async def ask(host: str, port: int, answers: Answers) -> None:
 
 
 async def load(host: str, port: int, per_s: float) -> Answers:
-    """Late requests are made up for: the rate holds on average."""
+    """Send requests, catching up after delays so that the average rate holds."""
     answers, tasks, sent = Answers(), Tasks(), 0
     under_way = set[asyncio.Task[None]]()
     begun_s = time.monotonic()

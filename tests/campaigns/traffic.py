@@ -1,10 +1,9 @@
-"""Requests from another machine reach a Service, whatever happens to its pods and nodes.
+"""Requests from another host keep reaching a Service while its pods and nodes change.
 
-They come at a steady rate, each on a connection of its own, half to a NodePort and half to the
-address of a load balancer. Prints a JSON line for each thing that happens, and exits with 1 if a
-request failed where Kubernetes promises that none does, if the pods' shares differ by more than
-5 %, or if a pod saw another address than the client's. Needs root: the other machine is a network
-namespace.
+Requests arrive at a steady rate, each on a new connection, half at a NodePort and half at a load
+balancer address. Prints a JSON line for each event. Exits with 1 if a request failed where
+Kubernetes guarantees that none does, if the pods' shares differ by more than 5%, or if a pod did
+not see the client's address. Requires root: the other host is a network namespace.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ APPLICATION = Path(__file__).with_name("traffic.yaml")
 
 
 class Traffic:
-    """On the cluster in `folder`."""
+    """Runs the campaign on the cluster in `folder`."""
 
     def __init__(self, folder: str, per_s: int) -> None:
         self._kubectl = ["kubectl", f"--kubeconfig={folder}/kubeconfig", f"--namespace={NAMESPACE}"]
@@ -83,7 +82,7 @@ class Traffic:
         *,
         promised: bool = True,
     ) -> Counter[str]:
-        """The lines of all answers. `promised`: whether none may fail."""
+        """Run `happen` under load and count the response lines. With `promised`, none may fail."""
         loads = [self._load(host, port, self._per_s / len(places)) for host, port in places]
         time.sleep(SETTLE_S)
         happen()
@@ -128,7 +127,7 @@ class Traffic:
 
     @contextlib.contextmanager
     def _application(self) -> Iterator[list[tuple[str, int]]]:
-        """Yields where it is reached from outside."""
+        """Deploy the application and yield its external addresses."""
         self._do("create", "namespace", NAMESPACE)
         try:
             self._do("apply", "-f", str(APPLICATION))

@@ -33,10 +33,10 @@ class Outages:
 
 
 class Writer:
-    """Creates numbered ConfigMaps one after the other, and remembers which were acknowledged.
+    """Creates numbered ConfigMaps in sequence and records which were acknowledged.
 
-    An attempt whose outcome is unknown is tried again under the same name: AlreadyExists then
-    means that it had been written. So no two writers use the same names.
+    A write with an unknown outcome is retried under the same name, and AlreadyExists then means
+    that it succeeded. Two writers must therefore never use the same names.
     """
 
     def __init__(self, config: ClientConfig, seams: Seams, namespace: str) -> None:
@@ -68,8 +68,8 @@ class Writer:
         return None
 
     async def missing(self) -> list[str]:
-        """Acknowledged writes that the cluster no longer has."""
-        before = [*self.acknowledged]  # a list need not have what is written while it is read
+        """Return the acknowledged writes that the cluster no longer has."""
+        before = [*self.acknowledged]  # A list may miss writes that are concurrent with it.
         answer: dict[str, Any] = await self._client.list("configmaps", self._namespace)
         present = {item["metadata"]["name"] for item in answer["items"]}
         return [name for name in before if name not in present]

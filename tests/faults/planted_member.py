@@ -1,4 +1,4 @@
-"""A member with a bug on purpose: `python planted_member.py BUG CONFIG.json SEED`."""
+"""A store member with a planted bug: `python planted_member.py BUG CONFIG.json SEED`."""
 
 from __future__ import annotations
 

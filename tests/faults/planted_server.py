@@ -1,4 +1,4 @@
-"""An API server with a bug on purpose: `python planted_server.py BUG CONFIG.json`."""
+"""An API server with a planted bug: `python planted_server.py BUG CONFIG.json`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NEWS_LATE_S = 0.005
 
 def _stale_reads() -> None:
     async def fresh(self: Any) -> None:
-        """Whatever the cache holds is good enough."""
+        """Serve from the cache without waiting for it to catch up."""
 
     init = Feed.__init__
 
@@ -28,7 +28,7 @@ def _stale_reads() -> None:
 
 
 class Late:
-    """A store whose news comes a little late, so that it shows whenever a read does not wait."""
+    """A store with delayed watch events, which exposes any read that does not wait."""
 
     def __init__(self, store: Any) -> None:
         self._store = store

@@ -1,6 +1,6 @@
-"""Clients that send nonsense, too much, or nothing: they are told or cut off, the others served.
+"""Clients that send garbage, too much or nothing get errors or are dropped; others are served.
 
-Against one member as a real process, so that its memory is its own.
+The member runs in its own process, so that its memory can be measured.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def _connect(address: str) -> socket.socket:
 
 
 def _rest(connection: socket.socket) -> bytes:
-    """All that comes until the other side closes."""
+    """Read until the other side closes the connection."""
     parts = []
     with contextlib.suppress(OSError):
         while part := connection.recv(1 << 16):
@@ -123,7 +123,7 @@ NONSENSE: list[Any] = [
 
 
 def _mutated(randomness: random.Random, message: Any) -> Any:
-    """With something else in some place, at any depth, also inside of what is packed."""
+    """Mutate a message at a random place and depth, including inside packed values."""
     if isinstance(message, bytes) and message and randomness.random() < 0.8:
         with contextlib.suppress(Exception):
             inner = wire.unpack(message)
@@ -209,7 +209,7 @@ def test_a_frame_that_is_too_long_ends_the_connection_before_it_is_read(target: 
 
 @pytest.mark.timeout(60)
 def test_a_client_that_takes_no_answers_costs_little_memory(target: Target) -> None:
-    """It asks a thousand times for a mebibyte, and reads nothing."""
+    """The client requests a mebibyte a thousand times and reads nothing."""
     store, _ = target
 
     async def scenario() -> int:

@@ -31,7 +31,7 @@ class _Keeper:
         self._lease = lease
 
     async def keep(self, times: int) -> list[int]:
-        """The TTLs that the answers tell, one a quarter of a TTL after the other."""
+        """Send keep-alives a quarter of a TTL apart, and return the TTLs in the responses."""
         told = []
         for _ in range(times):
             await self._stream.write(pb.LeaseIdRequest(ID=self._lease))
@@ -40,7 +40,9 @@ class _Keeper:
         return told
 
     async def until_gone(self) -> None:
-        """A TTL of 0 tells it. Asking keeps it alive no more: the key's watch says when."""
+        """Assert that a keep-alive returns a TTL of 0. Call this once the key's watch saw the
+        expiry.
+        """
         await self._stream.write(pb.LeaseIdRequest(ID=self._lease))
         assert (await self._stream.read()).TTL == 0
 

@@ -1,4 +1,4 @@
-"""Short campaigns of `scripts/chaos api`, and that they find what they are there to find."""
+"""Short runs of `scripts/chaos api`, and checks that they detect planted bugs."""
 
 from __future__ import annotations
 

@@ -76,7 +76,9 @@ class Load:
                 self.increments += 1
 
     async def recovery_s(self, since_s: float) -> float:
-        """Time from `since_s` to a later acknowledged write; answers under way do not count."""
+        """Return the time from `since_s` to a later acknowledged write, ignoring in-flight
+        writes.
+        """
         while self.last_success_s <= since_s + UNDER_WAY_S:
             await asyncio.sleep(0.01)
         return self.last_success_s - since_s
@@ -169,7 +171,7 @@ async def _leader(client: StoreClient) -> str:
 
 
 async def _caught_up(client: StoreClient) -> None:
-    """All members answer and have applied what was there at the start."""
+    """Wait until all members respond and have applied the current revision."""
     goal = (await client.range(b"counter")).revision
     while True:
         statuses = await client.status()
@@ -215,7 +217,7 @@ async def _pause_the_leader(store: Any, client: StoreClient, load: Load) -> None
     await _caught_up(client)
 
 
-@pytest.mark.more  # with snapshots, below, it is harder
+@pytest.mark.more  # The test with snapshots below is stricter.
 @pytest.mark.timeout(60)
 def test_killing_each_member_in_turn_loses_no_acknowledged_write(tmp_path: pathlib.Path) -> None:
     asyncio.run(_scenario(tmp_path, _kill_each_in_turn))

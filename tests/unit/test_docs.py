@@ -43,7 +43,7 @@ DEFINED = set(re.findall(r"def (\w+)", SOURCES))
 
 
 def code_in(text: str) -> Iterator[str]:
-    """The lines of code blocks, and what stands in backticks (which may go over a line's end)."""
+    """Yield the lines of code blocks, and inline code, which may span lines."""
     for block in FENCED.findall(text):
         yield from block.splitlines()[1:-1]
     yield from (" ".join(code.split()) for code in INLINE.findall(FENCED.sub("", text)))
@@ -61,7 +61,7 @@ def parse(command: click.Command, words: list[str]) -> None:
 
 
 def check_manifest(manifest: Any) -> None:
-    """An object for the API, a file for a command, or a part of one of these."""
+    """Validate an API object, a command's input file, or a fragment of either."""
     if isinstance(manifest, list):  # faults of an experiment
         head = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "Experiment"}
         experiment.read(head | {"metadata": {"name": "x"}, "spec": {"faults": manifest}})
@@ -109,7 +109,7 @@ class TestPage:
                 assert re.search(rf"\b{subcommand}\b", (ROOT / script).read_text()), code
 
     def test_its_functions_exist(self, page: Path) -> None:
-        """Those that stand by themselves, as `decide()`."""
+        """Checks bare function names, such as `decide()`."""
         named = {
             found[1] for code in code_in(page.read_text()) if (found := FUNCTION.fullmatch(code))
         }

@@ -1,7 +1,7 @@
-"""What the first release offered to users is still there: commit 1390259, in `first_release.json`.
+"""The interface of the first release (commit 1390259, in `first_release.json`) still exists.
 
-Its example of a controller is run by `test_controllers_program`, a scheduler plugin of its kind by
-`test_scheduler_configured`, and its folder of a cluster by `test_start_stop`.
+`test_controllers_program` runs its example controller, `test_scheduler_configured` runs a scheduler
+plugin in its style, and `test_start_stop` opens its cluster directory.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The page of invariants names tests that exist, and that guard what it says at every change."""
+"""The invariants page names tests that exist and that run in the default suite."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MORE = "mark.more"
 
 
 def marked_in(path: Path) -> Iterator[tuple[str, bool]]:
-    """Each test with whether all that it shows is marked `more`."""
+    """Yield each test's name, and whether all its cases are marked `more`."""
     tree = syntax.tree(path.read_text())
     marks = [ast.unparse(node) for node in tree.body if isinstance(node, ast.Assign)]
     whole = any(mark.startswith("pytestmark") and MORE in mark for mark in marks)
@@ -39,7 +39,7 @@ def test_every_test_that_the_page_names_exists() -> None:
 
 
 def names_in_code() -> set[str]:
-    """Modules, folders, and what they define."""
+    """Return the names of modules, directories and their definitions."""
     tops = ("actors", "cluster", "raftstore", "tests/campaigns")
     paths = [path for top in tops for path in (ROOT / top).rglob("*")]
     sources = [path.read_text() for path in paths if path.suffix == ".py"]

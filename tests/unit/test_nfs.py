@@ -1,4 +1,4 @@
-"""Commands that touch a server's files end in time, with all that they have started."""
+"""Commands that access an NFS server time out, and their child processes are killed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The examples for Ray clusters that others make are such as Ray takes, and have the right Ray."""
+"""The example configs for external Ray clusters are valid for Ray and use the right version."""
 
 from __future__ import annotations
 

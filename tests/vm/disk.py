@@ -1,4 +1,4 @@
-"""The virtual machine's disk and kernel: Debian, made once for each list of packages."""
+"""The virtual machine's Debian disk and kernel, built once for each list of packages."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PACKAGES = """
 HERE = Path(__file__).parent
 KERNEL = "linux.uml"
 _DISK_SIZE = "20G"
-"""Of a sparse file: only what is written takes space."""
+"""The file is sparse, so only written data takes space."""
 _HOOKS = [
     f"copy-in {HERE}/vm-command.service /etc/systemd/system",
     'chroot "$1" systemctl enable vm-command.service',
@@ -28,7 +28,7 @@ _HOOKS = [
     'chroot "$1" systemctl disable nfs-server nfs-blkmap rpcbind.socket rpcbind',
     'chroot "$1" useradd --create-home --shell /bin/bash user',
     'ln -s /usr/lib/uml/modules "$1"/lib/modules',
-    # Its kernel has no NAT of nftables.
+    # The kernel has no nftables NAT.
     'chroot "$1" update-alternatives --set iptables /usr/sbin/iptables-legacy',
     'chroot "$1" update-alternatives --set ip6tables /usr/sbin/ip6tables-legacy',
     f"download /usr/bin/{KERNEL} {KERNEL}",
@@ -40,7 +40,7 @@ _HOOKS = [
 
 
 def debian() -> Path:
-    """The folder with `disk` and KERNEL."""
+    """Return the directory that contains `disk` and KERNEL, building it if needed."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raykube-vm")
     unit = (HERE / "vm-command.service").read_text()
     recipe = repr((SUITE, PACKAGES, _HOOKS, unit))

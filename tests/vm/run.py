@@ -1,7 +1,7 @@
-"""Run a command on Debian 12 with systemd, in a virtual machine with this checkout.
+"""Run a command on Debian 12 with systemd, in a virtual machine that has this checkout.
 
-The machine is User Mode Linux: a Linux kernel that runs as a process, so it needs neither KVM nor
-root. It has one processor; what it writes is gone afterwards.
+The VM is User Mode Linux, a kernel that runs as a process, so it needs neither KVM nor root. It has
+one CPU, and its writes are discarded afterwards.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TESTS = """
     tests/behaviour/test_nfs.py tests/behaviour/network
 """
 NO_STATUS = 125
-"""The machine ended before the command did: as env and timeout say that they failed themselves."""
+"""Exit code if the VM stopped before the command finished, as env and timeout use it."""
 
 
 def main() -> int:
@@ -44,7 +44,7 @@ def main() -> int:
 
 
 def boot(work: Path, memory: str) -> int:
-    """The command's status."""
+    """Boot the VM and return the command's exit code."""
     debian = disk.debian()
     command = [f"{debian}/{disk.KERNEL}", f"mem={memory}", "root=/dev/ubda", "rw", f"vm={work}"]
     command += [f"ubd0={work}/written,{debian}/disk", "con=null", "ssl=null", "ssl1=null,fd:1"]

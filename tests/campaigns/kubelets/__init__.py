@@ -1,5 +1,6 @@
-"""A kubelet that is killed again and again under pods: none may restart, nothing may be left.
+"""Kills a kubelet repeatedly while it runs pods: no pod may restart and nothing may leak.
 
-`process` is a kubelet as a process of its own, `held` what a node holds of its machine, `campaign`
-the kills. `python -m campaigns.kubelets FOLDER` does it beside the nodes of a running cluster.
+`process` runs a kubelet as its own process, `held` lists the host resources that a node holds, and
+`campaign` performs the kills. `python -m campaigns.kubelets DIRECTORY` adds such a node to a
+running cluster.
 """

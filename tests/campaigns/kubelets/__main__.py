@@ -1,11 +1,10 @@
-"""`scripts/chaos kubelet`: SIGKILL of a kubelet, again and again, while pods run, come and go.
+"""`scripts/chaos kubelet`: repeated SIGKILL of a kubelet while pods run, start and stop.
 
 usage: scripts/chaos kubelet [--seed N] [--times 50] [--pods 10]
 
-Beside the nodes of a running cluster there is one more, whose kubelet is a process of its own. No
-pod may restart or lose a process, and once all pods are deleted, the node may hold no process, no
-mount and no network namespace that it did not hold before. Prints a JSON line; status 1 if anything
-of it was violated.
+Adds a node to a running cluster, with a kubelet in its own process. No pod may restart or lose a
+process. Once all pods are deleted, the node may not have leaked a process, a mount or a network
+namespace. Prints a JSON line, and exits with 1 on a violation.
 """
 
 from __future__ import annotations
@@ -33,11 +32,11 @@ from cluster.pki import Authority, KeyPair
 
 NODE = "killed-again"
 PLACE = 250
-"""Among the nodes: no cluster has as many."""
+"""The node's index, higher than that of any regular node."""
 
 
 def config(folder: Path, spec: ClusterSpec, servers: tuple[str, ...]) -> dict[str, Any]:
-    """Of the kubelet, with certificates by the cluster's authority."""
+    """Return the kubelet's config, with certificates from the cluster CA."""
     pair = KeyPair(*((Path(spec.folder) / "pki" / f"ca.{p}").read_bytes() for p in ("crt", "key")))
     pods = spec.pod_range(PLACE)
     address = gateway(pods)

@@ -1,4 +1,4 @@
-"""The kills: pods that stay, pods that come and go meanwhile, and what became of all of them."""
+"""The kill campaign: long-running pods, pod churn, and the checks on both."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ CHURN_KEPT = 2
 
 @dataclass
 class Outcome:
-    """`violations` is empty if all went well; `back_s`: from each start to a new pod's Running."""
+    """The campaign's result. `back_s` holds the times from each restart until a new pod is
+    Running.
+    """
 
     kills: int = 0
     pods: int = 0
@@ -43,7 +45,7 @@ class Outcome:
 
 
 async def until(check: Callable[[], Awaitable[bool]]) -> None:
-    """Raises TimeoutError if it does not come true in 3 minutes."""
+    """Wait until `check` is true. Raises TimeoutError after 3 minutes."""
     async with asyncio.timeout(PATIENCE_S):
         while True:
             if await check():
@@ -52,7 +54,7 @@ async def until(check: Callable[[], Awaitable[bool]]) -> None:
 
 
 class Kills:
-    """In a namespace that exists. Raises TimeoutError if something does not come in 3 minutes."""
+    """Runs the campaign in an existing namespace. Any wait raises TimeoutError after 3 minutes."""
 
     def __init__(
         self,
@@ -89,7 +91,7 @@ class Kills:
         return self.outcome
 
     async def _kill_once(self, number: int) -> None:
-        """At some moment after a pod was made and another was told to go."""
+        """Kill the kubelet at a random time after creating one pod and deleting another."""
         name = f"comes-{number}"
         await self._create(name)
         if len(self._churn) >= CHURN_KEPT:
@@ -118,7 +120,7 @@ class Kills:
         await until(gone)
 
     async def _nothing_left(self, before: Held) -> None:
-        """Helpers of probes may live for a moment longer."""
+        """Check for leaks, allowing probe helpers a moment to exit."""
         left = before
 
         async def nothing() -> bool:
@@ -132,7 +134,7 @@ class Kills:
             self.outcome.violations.append(f"left behind: {left}")
 
     async def _running(self, name: str) -> Object:
-        """The status of its container, once that runs and is ready."""
+        """Wait until the pod's container is running and ready, and return its status."""
         statuses: list[Object] = []
 
         async def ready() -> bool:
@@ -155,7 +157,9 @@ class Kills:
         await self._client.create("pods", self._pod(name))
 
     def _pod(self, name: str) -> Object:
-        """With a volume, a probe and a child process: what a kubelet could lose sight of."""
+        """Build a pod with a volume, a probe and a child process, which a kubelet could lose track
+        of.
+        """
         container = {
             "name": "main",
             "image": self._image,

@@ -1,4 +1,4 @@
-"""What a node holds of its machine: processes, mounts, networks of pods."""
+"""The host resources that a node holds: processes, mounts and pod networks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cluster.netfilter import machine_routes
 KUBELET = b"campaigns.kubelets.process"
 
 Process = tuple[int, int]
-"""(pid, start time in ticks): the same process for certain."""
+"""(PID, start time in ticks), which identifies a process despite PID reuse."""
 
 
 @dataclass(frozen=True)
@@ -25,7 +25,7 @@ class Held:
     processes: frozenset[Process]
     mounts: frozenset[str]
     networks: frozenset[str]
-    """The node's ends of its pods' links: each is there for as long as the pod's network is."""
+    """The node's ends of its pods' links. Each exists as long as the pod's network does."""
 
     def since(self, before: Held) -> Held:
         return Held(
@@ -39,7 +39,7 @@ class Held:
 
 
 def held(data_dir: str) -> Held:
-    """By the node with this data folder. Its own kubelet does not count."""
+    """Return the resources of the node with this data directory, excluding its kubelet."""
     marker = f"{os.path.abspath(data_dir)}/"
     return Held(
         frozenset(_processes(os.fsencode(marker))),
@@ -49,7 +49,9 @@ def held(data_dir: str) -> Held:
 
 
 def _processes(marker: bytes) -> Iterator[Process]:
-    """Those that name the folder, in their words or environment, and all that descend of them."""
+    """Yield the processes with `marker` in their command line or environment, and their
+    children.
+    """
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             texts = (Path(f"/proc/{name}/{file}").read_bytes() for file in ("cmdline", "environ"))
@@ -58,7 +60,7 @@ def _processes(marker: bytes) -> Iterator[Process]:
 
 
 def _is_helper(pid: str) -> bool:
-    """Of a kubelet that runs, whose child it is."""
+    """Return whether the process is a child of a running kubelet."""
     parent = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[1]
     return KUBELET in Path(f"/proc/{parent}/cmdline").read_bytes()
 

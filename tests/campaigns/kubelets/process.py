@@ -23,7 +23,7 @@ WAIT_S = 30.0
 
 
 class KubeletProcess:
-    """`prefix`: words before its command, `folder`: for its config and log."""
+    """A kubelet process. `prefix` precedes its command, and `folder` holds its config and log."""
 
     def __init__(self, config: dict[str, Any], folder: Path, prefix: list[str]) -> None:
         self._folder = folder

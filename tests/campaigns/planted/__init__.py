@@ -1,5 +1,5 @@
-"""Bugs to plant in a real cluster, one for each experiment of the catalogue.
+"""Bugs to plant in a real cluster, one for each experiment in the catalogue.
 
-Belongs here: what each bug replaces, how it gets into the processes of one cluster, and the
-command that checks whether its experiment finds it.
+This package holds the bugs, the mechanism that injects them into a cluster's processes, and the
+command that checks that each experiment finds its bug.
 """

@@ -21,11 +21,11 @@ from cluster.machinery.codec import yaml_codec
 CLUSTER = ("--api-servers", "2", "--nodes", "2", "--no-metrics", "--no-ingress", "--wait", "5m")
 DURATION_S = 25.0
 RECOVERY = "25s"
-"""Enough for a cluster without a bug; one that has it may not recover at all."""
+"""Long enough for a correct cluster. A cluster with the bug may never recover."""
 
 
 def main() -> int:
-    """The number of bugs that were not found, as the exit code."""
+    """Return the number of bugs that were not found, as the exit code."""
     parser = argparse.ArgumentParser(prog="scripts/chaos planted")
     parser.add_argument("--only", default="", metavar="TEXT", help="in the experiment or the bug")
     parser.add_argument("--seed", type=int, default=1)
@@ -47,7 +47,7 @@ def _found(experiment: str, bug: str, seed: int) -> bool:
 
 
 def _run(home: Path, experiment: str, bug: str, seed: int) -> Row:
-    """Its result on a cluster of its own."""
+    """Run an experiment on its own cluster with the bug planted, and return the result."""
     file = home / f"{experiment}.yaml"
     file.write_bytes(_shortened(experiment))
     try:
@@ -61,7 +61,7 @@ def _run(home: Path, experiment: str, bug: str, seed: int) -> Row:
 
 
 def _shortened(experiment: str) -> bytes:
-    """As long as each of its faults needs to come once."""
+    """Return the experiment, shortened so that each of its faults occurs once."""
     file = resources.files("cluster.chaos").joinpath("catalogue", f"{experiment}.yaml")
     document = config_files.parse(file.read_bytes(), experiment)
     spec = document["spec"]

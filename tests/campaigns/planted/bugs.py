@@ -8,7 +8,7 @@ from actors.simulation.patching import Patch
 from campaigns.planted import clients, control, nodes, servers, store, supervision
 
 VARIABLE = "RAYKUBE_PLANTED_BUG"
-"""Names the bug in the environment of all processes that have it."""
+"""The environment variable that names the bug to plant."""
 
 BUGS: dict[str, Patch] = {
     **store.PLANTED, **servers.PLANTED, **clients.PLANTED, **control.PLANTED, **nodes.PLANTED,
@@ -22,5 +22,5 @@ EXPERIMENTS: dict[str, str] = {
 
 
 def plant() -> None:
-    """For as long as this process lives, and in its forks."""
+    """Plant the bug for the lifetime of this process and its forks."""
     BUGS[os.environ[VARIABLE]]().__enter__()

@@ -1,4 +1,4 @@
-"""Bugs in the client of the API, which every component has, and the load of experiments too."""
+"""Bugs in the API client, which all components and the experiment load use."""
 
 from __future__ import annotations
 

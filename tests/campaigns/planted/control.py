@@ -1,4 +1,4 @@
-"""Bugs in schedulers and controllers, in how they follow the API, and in who watches over them."""
+"""Bugs in schedulers and controllers, in their informers, and in their supervision."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _impatient(original: Any) -> Any:
 
 
 async def _go_on_from_now(self: Any) -> None:
-    """What has happened since the last event is never heard of."""
+    """Resume at the current revision, dropping all events since the last one."""
     page = await self._page("")
     self._version = page["metadata"]["resourceVersion"]
 
@@ -43,7 +43,7 @@ def _never_listed_again(original: Any) -> Any:
 
 
 def _resumed_after(break_s: float) -> Any:
-    """From the revision that is the newest then."""
+    """Resume a watch from the latest revision after a break of `break_s`."""
 
     def make(original: Any) -> Any:
         async def watch(self: Any) -> None:
@@ -69,7 +69,9 @@ def _quickly_tired(original: Any) -> Any:
 
 
 def _quiet_is_no_failure(original: Any) -> Any:
-    """During a back-off it would miss pods also without a fault."""
+    """Skip the backoff for quiet watches, during which pods would be missed even without a
+    fault.
+    """
 
     async def failed(self: Any, error: Exception) -> None:
         if not isinstance(error, TimeoutError):
@@ -152,7 +154,7 @@ def _unfenced(original: Any) -> Any:
 
 
 def _only_news(original: Any) -> Any:
-    """What waited when this scheduler began to lead is dropped."""
+    """Drop the pods that were pending when this scheduler became the leader."""
 
     async def schedule(self: Any) -> None:
         while self._queue.pop_now() is not None:

@@ -1,4 +1,4 @@
-"""Bugs in what runs on nodes: kubelets, and the cluster's DNS."""
+"""Bugs in node components: kubelets and cluster DNS."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def _thought_alive(original: Any) -> Any:
 
 
 def _compared_with_the_start(original: Any) -> Any:
-    """Pressure is what was used since the kubelet looked first."""
+    """Measure pressure as the usage since the kubelet's first observation."""
     most: dict[str, int] = {}
 
     def is_met(self: Any, found: Any, *, before: bool) -> bool:
@@ -89,7 +89,7 @@ def _kept_failures(original: Any) -> Any:
 
 
 def _places_for_queries(original: Any) -> Any:
-    """Only an answer gives a place back."""
+    """Release a query slot only when a response arrives."""
 
     async def answer(self: Any, data: bytes, addr: Any) -> None:
         self.open = vars(self).get("open", 0) + 1

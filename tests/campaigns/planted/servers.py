@@ -17,7 +17,7 @@ SILENT_S = 0.5
 
 def _cached(original: Any) -> Any:
     async def fresh(self: Any) -> None:
-        """What the cache holds is good enough."""
+        """Serve from the cache without waiting for it to catch up."""
 
     return fresh
 

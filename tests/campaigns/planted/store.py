@@ -19,7 +19,7 @@ UNWRITTEN = 100
 
 
 def _log_in_memory(original: Any) -> Any:
-    """Changes of the log are written by hundreds."""
+    """Buffer log changes in memory and write them only in batches of a hundred."""
 
     def sync(self: Any) -> None:
         if len(self._pending) >= UNWRITTEN:
@@ -47,7 +47,7 @@ def _well_with_a_failed_disk(original: Any) -> Any:
 
 
 def _lease_by_the_wall(original: Any) -> Any:
-    """A leader that was confirmed answers for a while without asking the others."""
+    """Let a confirmed leader serve reads for a while without contacting its peers."""
 
     def read_barrier(self: Any, done: Any) -> None:
         wall = self._seams.clock.wall
@@ -96,7 +96,7 @@ def _dialled_once(original: Any) -> Any:
 
 
 def _log_not_applied(original: Any) -> Any:
-    """Only the snapshot and the end of the log are."""
+    """On restart, apply only the snapshot and the end of the log."""
 
     def init(self: Any, name: str, configuration: Any, log: Any, *others: Any) -> None:
         original(self, name, configuration, log, *others)

@@ -1,4 +1,4 @@
-"""Bugs in how components are watched, and healed."""
+"""Bugs in the supervision and repair of components."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""To be imported by the process that a cluster's workers are forks of: plants the bug there."""
+"""Plants the bug on import, in the process that a cluster's workers are forked from."""
 
 from campaigns.planted.bugs import plant
 

@@ -1,5 +1,5 @@
-"""Several API servers over one store, broken on purpose under recorded load; and what must hold.
+"""Fault campaigns against several API servers on one store, under a recorded load.
 
-Belongs here: server processes, clients whose calls are recorded, campaigns of faults, and the
-checker, which is pure. Production code never imports this.
+This package holds the server processes, the recording clients, the campaigns and the pure checker.
+Production code never imports it.
 """

@@ -1,6 +1,6 @@
-"""`scripts/chaos api`: three API servers over one store, broken under load; a JSON line a campaign.
+"""`scripts/chaos api`: faults on three API servers under load, with one JSON line per campaign.
 
-Ends with status 1 if anything was violated. The seed decides on faults and on what is asked.
+Exits with 1 on a violation. The seed determines the faults and the requests.
 """
 
 from __future__ import annotations

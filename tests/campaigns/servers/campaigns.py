@@ -1,4 +1,4 @@
-"""Campaigns: one kind of fault many times under load, then what must hold. Each gives a figure."""
+"""Campaigns: each injects one kind of fault repeatedly under load, checks and returns a result."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ WORKERS, WATCHERS = 6, 3
 USER = "chaos-user"
 RBAC = "rbac.authorization.k8s.io"
 CALL_TIMEOUT_S = 5.0
-"""Longer than a pause of one server may last is not needed: the others answer."""
+"""Need not outlast the pause of one server, since the others respond."""
 SETTLE_S = 30.0
 PREFIX = f"/registry/configmaps/{NAMESPACE}/".encode()
 
 
 class Scene:
-    """Servers under recorded load, while a campaign breaks them."""
+    """API servers under a recorded load while a campaign injects faults."""
 
     def __init__(self, folder: pathlib.Path, seed: str, members: int = 3) -> None:
         self.servers = ServerProcesses(folder, members=members)
@@ -47,7 +47,7 @@ class Scene:
         return self.servers.client(self._user, timeout_s=CALL_TIMEOUT_S)
 
     async def play(self, faults: Callable[[Scene], Coroutine[Any, Any, None]]) -> list[str]:
-        """What is wrong, in words. Raises TimeoutError if the servers do not recover."""
+        """Run the faults and return the violations. Raises TimeoutError if there is no recovery."""
         try:
             await self._begin()
             playing = self._spawn(faults(self))
@@ -89,7 +89,7 @@ class Scene:
         await asyncio.sleep(self.randomness.uniform(shortest_s, longest_s))
 
     async def _settle(self) -> None:
-        """Until every watcher has seen all that was acknowledged by now."""
+        """Wait until every watcher has seen all writes acknowledged so far."""
         goal = max(call.revision for call in self.load.calls if call.outcome == "ok")
         async with asyncio.timeout(SETTLE_S):
             for watched in self.load.watched:
@@ -107,7 +107,7 @@ class Scene:
             await client.close()
 
     async def _truth(self) -> list[Write]:
-        """Every revision, from the store itself."""
+        """Read every revision directly from the store."""
         store = StoreClient(self.servers.store.endpoints)
         await store.start(system_seams())
         try:
@@ -139,7 +139,7 @@ class Scene:
 
 
 async def _prepare(servers: ServerProcesses, user: dict[str, str]) -> None:
-    """The namespace, and a user who may use it: RBAC is part of what is tested."""
+    """Create the namespace and a user with access to it, so that RBAC is tested too."""
     admin = servers.admin()
     await admin.create("namespaces", {"metadata": {"name": NAMESPACE}})
     rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}]
@@ -157,7 +157,7 @@ async def _prepare(servers: ServerProcesses, user: dict[str, str]) -> None:
 
 
 async def _may_list(client: Client) -> None:
-    """Until a server knows the user's rights."""
+    """Wait until the server authorizes the user."""
     async with asyncio.timeout(SETTLE_S):
         while True:
             try:
@@ -189,7 +189,7 @@ def _took_s(call: Call) -> float:
 
 
 def _longest_gap_s(calls: list[Call]) -> float:
-    """Between answers, of all clients together."""
+    """Return the longest time in which no client got a response."""
     moments = sorted(call.returned_s for call in calls if call.outcome in ("ok", "refused"))
     return max((b - a for a, b in pairwise(moments)), default=0.0)
 
@@ -198,7 +198,7 @@ def _longest_gap_s(calls: list[Call]) -> float:
 
 
 async def kills(folder: pathlib.Path, seed: str, times: int, members: int = 3) -> Figure:
-    """SIGKILL of a server under load; it is started again."""
+    """Kill a server with SIGKILL under load, and restart it."""
     ready_s: list[float] = []
 
     async def faults(scene: Scene) -> None:
@@ -216,7 +216,7 @@ async def kills(folder: pathlib.Path, seed: str, times: int, members: int = 3) -
 
 
 async def pauses(folder: pathlib.Path, seed: str, times: int, members: int = 3) -> Figure:
-    """SIGSTOP of a server for a while: it goes on unaware of what it missed."""
+    """Pause a server with SIGSTOP, so that it resumes with stale state."""
 
     async def faults(scene: Scene) -> None:
         for _ in range(times):
@@ -231,7 +231,7 @@ async def pauses(folder: pathlib.Path, seed: str, times: int, members: int = 3) 
 
 
 async def restarts(folder: pathlib.Path, seed: str, times: int, members: int = 3) -> Figure:
-    """Servers end in order, one after the other: nobody notices, no outcome is unknown."""
+    """Restart the servers gracefully, one at a time. No request may have an unknown outcome."""
     stopped_s: list[float] = []
     ready_s: list[float] = []
     misled: list[str] = []
@@ -260,7 +260,7 @@ async def restarts(folder: pathlib.Path, seed: str, times: int, members: int = 3
 
 
 async def mixed(folder: pathlib.Path, seed: str, times: int, members: int = 3) -> Figure:
-    """Two of three servers at once, each in its own way."""
+    """Inject different faults into two of three servers at once."""
 
     async def faults(scene: Scene) -> None:
         for _ in range(times):

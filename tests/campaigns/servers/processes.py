@@ -25,7 +25,7 @@ POLL_S = 0.02
 
 
 class ServerProcesses:
-    """`servers` API servers named a0, a1, ..; their addresses and certificates stay."""
+    """API server processes named a0, a1 and so on, with stable addresses and certificates."""
 
     def __init__(
         self, folder: pathlib.Path, servers: int = 3, members: int = 3, **settings: Any
@@ -64,11 +64,11 @@ class ServerProcesses:
         return {"ca": f"{self._folder}/ca.crt", **paths}
 
     def user(self, name: str, groups: Sequence[str] = ()) -> dict[str, str]:
-        """Paths of a client certificate."""
+        """Issue a client certificate and return its paths."""
         return self._files(name, self._authority.issue(name, groups))
 
     def client(self, user: dict[str, str], *names: str, timeout_s: float = 15.0) -> Client:
-        """Of these servers in this order, by default of all."""
+        """Return a client for these servers in this order, or for all by default."""
         urls = tuple(f"https://{self.addresses[name]}" for name in names or self.names)
         config = ClientConfig.from_dict({"servers": urls, **user})
         return Client(config, system_seams(), "chaos", timeout_s=timeout_s)
@@ -94,7 +94,7 @@ class ServerProcesses:
         return [sys.executable, "-m", module, f"{self._folder}/{name}.json"]
 
     async def ready(self, *names: str) -> float:
-        """Until /readyz of these answers 200; how long that took. Raises TimeoutError."""
+        """Wait until /readyz returns 200 and return the elapsed time. Raises TimeoutError."""
         began_s = time.monotonic()
         for name in names or self.names:
             try:
@@ -117,7 +117,7 @@ class ServerProcesses:
             await client.close()
 
     async def endpoints(self) -> set[str]:
-        """The servers that the Service `kubernetes` leads to, as a server that runs tells."""
+        """Return the servers behind the `kubernetes` Service, as a running server reports them."""
         client = self.admin(*self._processes)
         found = await client.get("endpoints", "kubernetes", "default")
         await client.close()
@@ -137,14 +137,14 @@ class ServerProcesses:
         self._processes[name].send_signal(signal.SIGCONT)
 
     async def terminate(self, name: str) -> float:
-        """Ask a server to end and wait for it; how long it took. Raises TimeoutError."""
+        """Stop a server gracefully and return the time that it took. Raises TimeoutError."""
         began_s, process = time.monotonic(), self._processes.pop(name)
         process.send_signal(signal.SIGTERM)
         try:
             async with asyncio.timeout(STOP_S):
                 await asyncio.to_thread(process.wait)
         except TimeoutError:
-            process.kill()  # which also ends the thread that waits
+            process.kill()  # This also releases the waiting thread.
             raise
         if process.returncode:
             raise RuntimeError(f"{name} ended with status {process.returncode}: {self.logs(name)}")
@@ -154,12 +154,12 @@ class ServerProcesses:
         return self._processes[name].pid
 
     def stop(self) -> None:
-        """Everything, at once."""
+        """Kill all servers and store members."""
         self.kill(*self._processes)
         self.store.stop()
 
     def ended(self) -> list[str]:
-        """Servers that ended by themselves, with their last words."""
+        """Return the servers that exited by themselves, with their last log output."""
         gone = [name for name, process in self._processes.items() if process.poll() is not None]
         return [f"{name} ended: {self.logs(name)}" for name in gone]
 

@@ -1,7 +1,6 @@
-"""Real processes of a store, broken on purpose: power cuts, kills, pauses, cut links; and checks.
+"""Fault campaigns against real store processes: power failures, kills, pauses and partitions.
 
-Belongs here: member processes with failing seams, workloads whose history is recorded, campaigns of
-faults with what must hold. Does not belong here: what runs in virtual time (see
-`raftstore.simulation`).
-Production code never imports this.
+This package holds member processes with faulty seams, workloads that record their history, and the
+campaigns with their checks. Virtual-time tests are in `raftstore.simulation`. Production code never
+imports this package.
 """

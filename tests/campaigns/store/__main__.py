@@ -1,6 +1,6 @@
-"""`scripts/chaos store`: campaigns of faults against real members, one JSON line per figure.
+"""`scripts/chaos store`: fault campaigns against real members, with one JSON line per result.
 
-Ends with status 1 if anything was violated. The seed decides on faults and on what disks lose.
+Exits with 1 on a violation. The seed determines the faults and which data the disks lose.
 """
 
 from __future__ import annotations

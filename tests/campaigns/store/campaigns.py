@@ -1,4 +1,4 @@
-"""Campaigns: one kind of fault many times under load, then what must hold. Each gives a figure."""
+"""Campaigns: each injects one kind of fault repeatedly under load, checks and returns a result."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ Figure = dict[str, Any]
 RESUME_S = {"median": 2.0, "p99": 4.0}
 SETTLE_S = 30.0
 SILENT_S = 0.4
-"""A read that took this long was sent to a member that did not answer."""
+"""A read that took this long was sent to an unresponsive member."""
 LEASES_PER_S = 4
 CALM_S = 8.0
-"""Between two faults: longer than any TTL here, as every new leader starts leases afresh."""
+"""Pause between faults. It exceeds every TTL here, since each new leader resets all leases."""
 SNAPSHOTS = {"snapshot_entries": 300, "keep_entries": 50}
-"""Often enough to be under way when power fails."""
+"""Frequent enough that a snapshot is in progress when power fails."""
 
 
 class Scene:
-    """Members under recorded load, while a campaign breaks them."""
+    """Store members under a recorded load while a campaign injects faults."""
 
     def __init__(self, folder: pathlib.Path, seed: str, *, pinned: bool = False) -> None:
         self.store = StoreProcesses(folder, seed=seed, **SNAPSHOTS)
@@ -43,7 +43,7 @@ class Scene:
         self._client = StoreClient(self.store.endpoints)
 
     async def play(self, faults: Callable[[Scene], Awaitable[None]]) -> list[str]:
-        """What is wrong, in words. Raises TimeoutError if the store does not recover."""
+        """Run the faults and return the violations. Raises TimeoutError if there is no recovery."""
         self.store.start()
         await self._client.start(system_seams())
         try:
@@ -80,7 +80,7 @@ class Scene:
                 await asyncio.sleep(0.02)
 
     async def all_answer(self) -> None:
-        """Until every member follows one leader and has applied what is there now."""
+        """Wait until all members follow one leader and have applied the current revision."""
         async with asyncio.timeout(SETTLE_S):
             goal = (await self._client.range(b"\0", count_only=True)).revision
             while True:
@@ -103,7 +103,7 @@ class Scene:
 
 
 async def power_cuts(folder: pathlib.Path, seed: str, cycles: int) -> Figure:
-    """All members lose power at once, again and again: no acknowledged write is lost."""
+    """Cut the power of all members at once, repeatedly. No acknowledged write may be lost."""
     recovered_s: list[float] = []
 
     async def faults(scene: Scene) -> None:
@@ -155,7 +155,7 @@ async def leader_kills(folder: pathlib.Path, seed: str, kills: int) -> Figure:
 
 
 async def leader_pauses(folder: pathlib.Path, seed: str, pauses: int) -> Figure:
-    """The leader stops and goes on, unaware of its successor: no read is stale."""
+    """Pause the leader, which resumes unaware of its successor. No read may be stale."""
 
     async def faults(scene: Scene) -> None:
         for _ in range(pauses):
@@ -188,7 +188,7 @@ async def leader_cuts(folder: pathlib.Path, seed: str, cuts: int) -> Figure:
 
 
 async def leases(folder: pathlib.Path, seed: str, number: int) -> Figure:
-    """The leader dies or pauses now and then: no lease ends early, or more than TTL + 2 s late."""
+    """Kill and pause leaders. No lease may expire early, or more than TTL + 2 s late."""
     over_s = max(10.0, number / LEASES_PER_S)
     scene = Scene(folder, seed)
     load = LeaseLoad(scene.store.endpoints, scene.randomness)
@@ -264,7 +264,7 @@ def _count(calls: Sequence[Call]) -> dict[str, int]:
 
 
 def distribution(values_s: Sequence[float]) -> dict[str, float]:
-    """Seconds: nearest-rank percentiles."""
+    """Return nearest-rank percentiles, in seconds."""
     ordered = sorted(values_s) or [0.0]
     ranks = {"min": 0.0, "median": 0.5, "p90": 0.9, "p99": 0.99, "max": 1.0}
     last = len(ordered) - 1

@@ -1,7 +1,7 @@
-"""Leases in real time: kept alive for a while, then left to end, while leaders die and pause.
+"""Leases in real time: renewed for a while and then left to expire, while leaders die and pause.
 
-A lease must not end before its TTL has passed since it was surely renewed, and must end at most
-TTL + 2 s late: a new leader starts every lease afresh, and takes its time to be elected.
+A lease must not expire within its TTL of a confirmed renewal. It may expire at most TTL + 2 s late,
+because an election takes time and a new leader resets every lease.
 """
 
 from __future__ import annotations
@@ -24,8 +24,11 @@ TTLS_S = (2, 3, 4)
 
 @dataclass
 class Life:
-    """Of one lease, in the client's time. `renewed_s`: when the last renewal that counted was
-    asked for; `perhaps_s`: when the last that may have counted was over."""
+    """The timeline of one lease, on the client's clock.
+
+    `renewed_s` is when the last confirmed renewal was sent. `perhaps_s` is when the last renewal
+    that may have taken effect completed.
+    """
 
     lease: int
     ttl_s: int
@@ -35,7 +38,7 @@ class Life:
 
 
 class LeaseLoad:
-    """Grants `number` leases over `over_s` seconds and follows them to their end."""
+    """Grants `number` leases over `over_s` seconds and tracks them until they expire."""
 
     def __init__(self, endpoints: Sequence[str], randomness: Randomness) -> None:
         self.lives: dict[bytes, Life] = {}
@@ -55,7 +58,7 @@ class LeaseLoad:
         await self._watching.stop()
 
     async def run(self, number: int, over_s: float) -> None:
-        """Until the last lease is left alone."""
+        """Run until the last lease is no longer renewed."""
         starts = sorted(self._randomness.uniform(0.0, over_s) for _ in range(number))
         plans = [(at_s, self._randomness.choice(TTLS_S)) for at_s in starts]
         kept_s = [self._randomness.uniform(0.0, over_s - at_s) for at_s in starts]
@@ -67,7 +70,7 @@ class LeaseLoad:
         )
 
     async def ended(self) -> None:
-        """Until all have ended, or should have long ago."""
+        """Wait until all leases have expired or are long overdue."""
         last_s = max(life.perhaps_s + 2 * life.ttl_s + LATE_S for life in self.lives.values())
         while any(not life.ended_s for life in self.lives.values()):
             if time.monotonic() > last_s + LATE_S:
@@ -88,7 +91,7 @@ class LeaseLoad:
         except LeaseNotFound:
             life.ended_s = time.monotonic()
         except (Unavailable, UnknownOutcome):
-            del self.lives[key]  # there may be no key whose end would be seen
+            del self.lives[key]  # There may be no key whose deletion could be observed.
             return
         while time.monotonic() < asked_s + keep_s and not life.ended_s:
             await asyncio.sleep(life.ttl_s / 4)
@@ -96,7 +99,7 @@ class LeaseLoad:
                 return
 
     async def _renew(self, life: Life) -> bool:
-        """Whether the lease may be there still."""
+        """Renew a lease and return whether it may still exist."""
         asked_s = time.monotonic()
         try:
             await self._client.lease_keep_alive(life.lease)
@@ -119,11 +122,11 @@ class LeaseLoad:
     # ---- what was seen
 
     def check(self) -> list[str]:
-        """What came early, too late or never, in words."""
+        """Describe the leases that expired early, late or never."""
         return [problem for life in self.lives.values() for problem in _judge(life)]
 
     def late_s(self) -> list[float]:
-        """By how much each ended after its TTL."""
+        """Return how long after its TTL each lease expired."""
         ended = [life for life in self.lives.values() if life.ended_s]
         return [life.ended_s - life.perhaps_s - life.ttl_s for life in ended]
 

@@ -1,9 +1,9 @@
-"""Files of this machine that lose what was not synced when their process is killed.
+"""Real files that lose unsynced data when their process is killed.
 
-What is not durable stays in the memory of the process: writes until `sync`, names until
-`sync_folder`. So SIGKILL does to the files what a power cut does to a disk. As on a disk, some of
-it gets through earlier, by seed: single sectors in any order, a prefix of the changes of names; and
-a sync writes sector by sector, so a kill in its midst tears. No sector is written in part.
+Data that is not durable stays in the process's memory: writes until `sync`, and directory changes
+until `sync_folder`. SIGKILL therefore acts like a power failure. As on a real disk, the seed lets
+some data through earlier: single sectors in any order, and a prefix of the directory changes. A
+sync writes sector by sector, so a kill during a sync tears the write. Sectors are atomic.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from actors.seams.randomness import Randomness
 
 SECTOR_BYTES = 512
 MAX_UNSYNCED_BYTES = 64 << 20
-"""Of one file; what is more gets through, as it does when a page cache is full."""
+"""The limit per file. Any excess is written through, as with a full page cache."""
 _UNNAMED = ".unnamed-"
-"""Files whose creation is not durable; a disk that is opened again has none of them."""
+"""Prefix of files whose creation is not durable. They are removed when the disk is reopened."""
 _Change = tuple[int, bytes]
 """(offset, data), or (size, b"") with size < 0 (complemented) for a change of size."""
 
 
 class _Inode:
-    """A file, whatever its name. `path`: where it is on the real disk by now."""
+    """A file, independent of its name. `path` is its current location on the real disk."""
 
     def __init__(self, path: str, descriptor: int) -> None:
         self.path, self.descriptor = path, descriptor
@@ -87,7 +87,7 @@ class LossyFile:
         return self._inode.size
 
     def close(self) -> None:
-        """Says nothing about durability."""
+        """Close the handle without making anything durable."""
         self._inode.handles -= 1
         self._disk.release(self._inode)
 
@@ -99,7 +99,9 @@ class LossyDisk:
     """
 
     def __init__(self, randomness: Randomness, early: float = 0.2, slow_sync: float = 0.3) -> None:
-        """Probabilities: that a change gets through early, that a sync is seen half done."""
+        """`early` is the probability of an early write, and `slow_sync` that of a piecemeal
+        sync.
+        """
         self._randomness, self._early, self._slow_sync = randomness, early, slow_sync
         self._system = SystemDisk()
         self._inodes: dict[int, _Inode] = {}
@@ -154,14 +156,16 @@ class LossyDisk:
         self._change_name(lambda: os.unlink(path))
 
     def sync_folder(self, path: str) -> None:
-        """Journalled: what happened before in other folders becomes durable, too."""
+        """Sync a directory. As with a journal, earlier changes in other directories persist too."""
         self._write_names(len(self._name_changes))
         self._system.sync_folder(path)
 
     # ---- names
 
     def _check(self, folder: str) -> None:
-        """Once, as a file system is checked at a boot: what never had a name is gone."""
+        """Remove files that were never durably created, once per directory, as fsck does at
+        boot.
+        """
         if folder not in self._checked:
             self._checked.add(folder)
             for name in self._system.list(folder):
@@ -202,7 +206,7 @@ class LossyDisk:
             self._write_names(self._randomness.randint(0, len(self._name_changes)))
 
     def _write_names(self, number: int) -> None:
-        """In order, so that the real disk always holds names that once were."""
+        """Apply directory changes in order, so that the real disk always holds a past state."""
         for really in self._name_changes[:number]:
             really()
         del self._name_changes[:number]
@@ -240,7 +244,7 @@ class LossyDisk:
         inode.forget_changes()
 
     def release(self, inode: _Inode) -> None:
-        """Close a file that nobody has open and that holds nothing that is not durable."""
+        """Close a file that has no open handles and no unsynced changes."""
         named = any(inode is other for other in self._names.values())
         facts = os.fstat(inode.descriptor)
         if inode.handles == 0 and not named and (facts.st_nlink == 0 or not inode.changes):
@@ -248,7 +252,7 @@ class LossyDisk:
             os.close(inode.descriptor)
 
     def _write(self, inode: _Inode, changes: Sequence[_Change], share: float) -> None:
-        """Changes of size in order; of the data between them, a share of the sectors."""
+        """Apply size changes in order, and the fraction `share` of the sectors between them."""
         for offset, data in changes:
             if offset < 0:
                 _resize(inode.descriptor, ~offset)
@@ -269,7 +273,7 @@ def _sectors(offset: int, size_bytes: int) -> Iterator[tuple[int, int]]:
 
 
 def _resize(descriptor: int, size_bytes: int) -> None:
-    """To more with real zeros, as `allocate` promises."""
+    """Resize a file. Growth allocates real zeros, as `allocate` guarantees."""
     if size_bytes > os.fstat(descriptor).st_size:
         os.posix_fallocate(descriptor, 0, size_bytes)
     else:
@@ -277,9 +281,9 @@ def _resize(descriptor: int, size_bytes: int) -> None:
 
 
 def flip_bit(path: str, randomness: Randomness, keep_tail_bytes: int = 0) -> int | None:
-    """Damage the file of a process that does not run, but not its last bytes that are not zero.
+    """Flip a bit in a stopped process's file, sparing its last `keep_tail_bytes` of data.
 
-    The offset of the flipped bit's byte, or None if the file is too short.
+    Returns the offset of the damaged byte, or None if the file is too short.
     """
     with open(path, "r+b") as file:
         data = file.read()

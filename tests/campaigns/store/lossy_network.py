@@ -1,7 +1,7 @@
-"""Sockets of this machine whose outgoing links can be cut, as a switch that drops packets does.
+"""Real sockets whose outgoing links can be cut, as by a switch that drops packets.
 
-A cut is silent: connections stay open, what is sent waits, new connections hang. When it ends, what
-waited arrives late, as TCP delivers it. What others send here is theirs to cut.
+A cut is silent: connections stay open, sent data is queued and new connections hang. When the link
+heals, queued data arrives late, as with TCP. Incoming links are cut by their senders.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ class CuttableNetwork(SystemNetwork):
         self._changed = asyncio.Event()
 
     def cut(self, addresses: Iterable[Address], *, reset: bool = False) -> None:
-        """Cut these and no others (none: heal). With `reset` their connections end, noticed."""
+        """Cut exactly these links; an empty list heals all. `reset` also aborts their
+        connections.
+        """
         self._cut = set(addresses)
         for link in list(self._links):
             link.set_cut(link.address in self._cut)

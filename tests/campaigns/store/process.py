@@ -28,7 +28,7 @@ from raftstore.raft.transport import split_address
 
 
 class _Control(asyncio.Protocol):
-    """Faults on request, a line each."""
+    """Reads fault requests, one per line."""
 
     def __init__(self, disk: LossyDisk, network: CuttableNetwork) -> None:
         self._disk, self._network = disk, network

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Any
 
 _PORTS = range(12_000, 32_000)
-"""Below those that the system gives to connections: nobody takes one before its server listens."""
+"""Below the ephemeral range, so that no client takes a port before its server listens."""
 _candidates = itertools.cycle(random.Random().sample(_PORTS, len(_PORTS)))
 
 
@@ -33,7 +33,7 @@ def free_addresses(number: int) -> list[str]:
 
 
 class StoreProcesses:
-    """Starts, kills and restarts members; addresses and folders stay."""
+    """Starts, kills and restarts members, with stable addresses and directories."""
 
     def __init__(
         self, folder: pathlib.Path, members: int = 3, seed: str = "", **settings: Any
@@ -58,7 +58,9 @@ class StoreProcesses:
             (folder / f"{name}.json").write_text(json.dumps(config))
 
     def add(self, name: str, peer_address: str) -> str:
-        """Configure one that joins a store to which its address was added; its client address."""
+        """Configure a member whose address was added to the store, and return its client
+        address.
+        """
         config = json.loads((self._folder / f"{self.names[0]}.json").read_text())
         [client_address] = free_addresses(1)
         settings = {
@@ -106,9 +108,9 @@ class StoreProcesses:
         pipe.flush()
 
     def cut(self, ways: Iterable[tuple[str, str]], *, reset: bool = False) -> None:
-        """Drop what goes these ways between members, and nothing else (none: heal).
+        """Drop traffic on exactly these directed links between members; an empty list heals all.
 
-        With `reset` the connections end first: members notice, instead of waiting.
+        With `reset` the connections are aborted first, so members notice instead of waiting.
         """
         targets: dict[str, list[str]] = {name: [] for name in self._processes}
         for source, target in ways:
@@ -126,7 +128,7 @@ class StoreProcesses:
                 process.stdin.close()
 
     def wait_ended(self, name: str, timeout_s: float) -> int:
-        """Until a member ends by itself; its exit status. Raises subprocess.TimeoutExpired."""
+        """Wait for a member to exit and return its status. Raises subprocess.TimeoutExpired."""
         return self._processes[name].wait(timeout_s)
 
     def pause(self, name: str) -> None:
@@ -143,7 +145,7 @@ class StoreProcesses:
             self.kill(*self._processes)
 
     def ended(self) -> list[str]:
-        """Members that ended by themselves, with their last words."""
+        """Return the members that exited by themselves, with their last log line."""
         gone = [name for name, process in self._processes.items() if process.poll() is not None]
         words = {name: (self._folder / f"{name}.log").read_text().splitlines() for name in gone}
         return [f"{name} ended: {' '.join(words[name][-1:])}" for name in gone]

@@ -13,8 +13,9 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
 Campaign = Callable[..., Coroutine[Any, Any, dict[str, Any]]]
-"""Of (folder, seed, times, one number for each further option); the figure that it returns holds
-`violations`, in words."""
+"""Takes (directory, seed, times, one number per extra option) and returns a result with a list of
+`violations`.
+"""
 SHOWN = 5
 
 
@@ -25,9 +26,10 @@ def main(
     times: str,
     options: Mapping[str, tuple[int, str]] | None = None,
 ) -> int:
-    """1 if anything was violated. `campaigns`: each with how many times faults usually strike.
+    """Run the chosen campaigns and return 1 on any violation.
 
-    `times` says what that counts; `options`: further numbers, each with a default and its help.
+    `campaigns` gives each campaign's default fault count, and `times` is the help text for that
+    count. `options` are extra numeric options, each with a default and a help text.
     """
     further = options or {}
     chosen = _parse(name, about, campaigns, times, further)

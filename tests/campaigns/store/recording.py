@@ -1,4 +1,4 @@
-"""Clients of real members whose calls are recorded, and what the checkers say about them."""
+"""Clients of real members that record their calls, and the checks on that history."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ SETTLE_S = 30.0
 
 
 class Recording:
-    """Load on a store until `stop`; `check` tells what no order of its calls explains."""
+    """Loads a store until `stop`. `check` reports results that no order of the calls explains."""
 
     def __init__(self, endpoints: Sequence[str], seed: str, pinned: bool = False) -> None:
-        """`pinned`: also read at each member, whoever leads, as stubborn clients do."""
+        """With `pinned`, also read directly at each member, regardless of the leader."""
         self.workload = Workload(time.monotonic, THINK_S)
         self.network = CuttableNetwork()
-        """Of every second client, so that a cut can divide them."""
+        """Used by every second client, so that a partition can divide the clients."""
         self._endpoints, self._seed, self._pinned = list(endpoints), seed, pinned
         self._clients: list[StoreClient] = []
         self._tasks, self._reads = Tasks(), Tasks()
@@ -52,7 +52,7 @@ class Recording:
     # ---- load
 
     async def start(self) -> None:
-        """Returns once something was acknowledged."""
+        """Start the load and wait for the first acknowledged write."""
         for number in range(CLIENTS):
             client = await self._add_client(self.network if number % 2 else SystemNetwork())
             self._spawn(self.workload.run(number, client, self._randomness(f"c{number}")))
@@ -71,7 +71,7 @@ class Recording:
             await client.stop()
 
     async def progress(self, since_s: float, timeout_s: float = SETTLE_S) -> None:
-        """Until a write that began after `since_s` is acknowledged. Raises TimeoutError."""
+        """Wait until a write that began after `since_s` is acknowledged. Raises TimeoutError."""
         seen = len(self.workload.calls)
         async with asyncio.timeout(timeout_s):
             while self.resumed_s(since_s, max(0, seen - 1000)) is None:
@@ -79,7 +79,7 @@ class Recording:
                 await asyncio.sleep(0.01)
 
     def resumed_s(self, since_s: float, first: int = 0) -> float | None:
-        """How long after `since_s` the first write that began after it was acknowledged."""
+        """Return the time from `since_s` until the first later write was acknowledged."""
         answers = [
             call.returned_s - since_s
             for call in self.workload.calls[first:]
@@ -88,7 +88,7 @@ class Recording:
         return min(answers, default=None)
 
     def raise_errors(self) -> None:
-        """What ended a client that should never end."""
+        """Re-raise the exception of any client task that has stopped."""
         for task in self._load:
             if task.done():
                 task.result()
@@ -106,7 +106,7 @@ class Recording:
         self._load.append(self._tasks.run("load", work, expected=Exception))
 
     async def _observe(self, client: StoreClient) -> None:
-        """Every revision, as it happens."""
+        """Record every revision as it is written."""
         async with aclosing(client.watch(b"\0", b"\0", start_revision=2)) as batches:
             async for batch in batches:
                 self._batches.append(batch)
@@ -114,7 +114,7 @@ class Recording:
     # ---- readers that stay
 
     async def _read_at(self, endpoint: str) -> None:
-        """Linearizable reads at one member, also while it is silent: it may answer them later."""
+        """Send linearizable reads to one member, even while it is silent: it may respond later."""
         randomness = self._randomness(endpoint)
         while True:
             try:
@@ -143,7 +143,7 @@ class Recording:
     # ---- what was seen
 
     async def check(self) -> list[str]:
-        """After `stop`, with all members up: everything that is wrong, in words."""
+        """Return all violations. Call this after `stop`, with all members up."""
         applied = Applied()
         _add(applied, "observer", self._batches)
         client = await self._add_client(SystemNetwork())
@@ -160,7 +160,7 @@ class Recording:
         return found
 
     async def _members(self, applied: Applied, newest: int, client: StoreClient) -> list[str]:
-        """Have every member tell all that it applied; they agree on it and on their hashes."""
+        """Check that all members agree on the revisions that they applied and on their hashes."""
         told = []
         for endpoint in self._endpoints:
             _add(applied, endpoint, await _history(endpoint, newest))
@@ -170,7 +170,7 @@ class Recording:
 
 
 async def _history(endpoint: str, newest: int) -> list[WatchBatch]:
-    """All revisions as one member knows them, once it knows `newest`."""
+    """Read all revisions from one member, once it has reached `newest`."""
     connection = await dial(system_seams(), endpoint, None)
     batches: list[WatchBatch] = []
     try:
@@ -178,7 +178,7 @@ async def _history(endpoint: str, newest: int) -> list[WatchBatch]:
             while not batches or batches[-1].revision < newest:
                 start = batches[-1].revision + 1 if batches else 2
                 stream = connection.stream("watch", (b"\0", b"\0", start, False, []))
-                with suppress(ConnectionLost):  # more came than was taken: go on from there
+                with suppress(ConnectionLost):  # The watcher fell behind: resume from there.
                     async with aclosing(stream) as answers:
                         async for packed in answers:
                             batches.append(wire.decode_batch(packed))

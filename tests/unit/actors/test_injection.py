@@ -1,4 +1,4 @@
-"""Faults that a running component is given: felt at once, and over by themselves."""
+"""Faults injected into a running component take effect at once and expire by themselves."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ WRITTEN = bytes(100) + b"x" * 300 + b"y" * 2000
 
 
 def damaged(path: Path, kind: str) -> bytes:
-    """What a process has on its disk that wrote, and was ended by the fault."""
+    """Return the file left by a writing process that this fault killed."""
     done = subprocess.run([sys.executable, "-c", WRITING, str(path), kind], capture_output=True)
     assert done.returncode == -signal.SIGKILL, done.stderr
     return path.read_bytes()
@@ -226,7 +226,7 @@ asyncio.run(play())
 TELLING = """#!/bin/sh
 case "$2" in *while*) nice > {} ;; *) exec /bin/sh "$@" ;; esac
 """
-"""Tells its priority instead of being busy."""
+"""Prints its priority instead of using CPU."""
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may raise a priority")

@@ -1,4 +1,4 @@
-"""Real files that lose what was not synced, as a power cut does: a new disk is the next boot."""
+"""Real files that lose unsynced data as in a power failure. A new disk object is the next boot."""
 
 from __future__ import annotations
 
@@ -163,7 +163,7 @@ class Pair:
             file.close()
 
     def facts(self) -> list[dict[str, tuple[int, bytes]]]:
-        """Of each disk: names, sizes and contents."""
+        """Return the names, sizes and contents of the files on each disk."""
         return [{n: self._read(d.open(f"{f}/{n}")) for n in d.list(f)} for d, f in self._disks]
 
     def _read(self, file: Any) -> tuple[int, bytes]:

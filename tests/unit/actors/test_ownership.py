@@ -19,7 +19,7 @@ FORGOTTEN = {"run_in_executor", "to_thread"}
 
 
 def _groups(tree: ast.AST) -> set[str]:
-    """Names that stand for an `asyncio.TaskGroup`: whoever opened it waits for its tasks."""
+    """Return the names bound to an `asyncio.TaskGroup`, whose tasks their creator awaits."""
     return {
         ast.unparse(item.optional_vars)
         for node in ast.walk(tree)
@@ -30,7 +30,7 @@ def _groups(tree: ast.AST) -> set[str]:
 
 
 def _ownerless(source: str) -> Iterator[int]:
-    """Lines that start a task, or leave a thread's work to itself."""
+    """Yield the lines that start an unowned task or unawaited work in a thread."""
     if not any(name in source for name in STARTS | FORGOTTEN):
         return
     tree = syntax.tree(source)
@@ -46,7 +46,7 @@ def _ownerless(source: str) -> Iterator[int]:
 
 
 def _called(node: ast.expr) -> str:
-    """The last name of what an expression calls, if it does."""
+    """Return the last name component of the function that an expression calls, or ""."""
     return ast.unparse(node.func).rpartition(".")[2] if isinstance(node, ast.Call) else ""
 
 

@@ -1,4 +1,4 @@
-"""Ports that several clusters share on a machine."""
+"""Port reservation among several clusters on one host."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from actors import ports
 
 
 def free_port() -> int:
-    """Whose neighbours, ten apart, are likely to be free too."""
+    """Return a free port whose neighbours at steps of ten are likely to be free too."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         found: int = probe.getsockname()[1]

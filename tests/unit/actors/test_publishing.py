@@ -1,4 +1,4 @@
-"""How often what a supervisor sees is written."""
+"""How often a supervisor publishes its status."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from actors.publishing import Publisher
 
 
 class Later:
-    """A clock whose timers a test ends."""
+    """A clock whose timers the test fires."""
 
     def __init__(self) -> None:
         self.due: list[Callable[[], None]] = []

@@ -1,4 +1,4 @@
-"""What becomes of the raylet's command line in a lean head."""
+"""How a lean head changes the raylet's command line."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Whom a kill reaches: pids come again, on other machines and later."""
+"""A kill reaches only the intended process, although PIDs repeat across hosts and over time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How a worker of a private head finds the process that it shall be a fork of."""
+"""How a worker of a private head finds the zygote to fork from."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from actors.hosts import ray_worker
 
 
 class Zygote:
-    """One that forks nothing, but answers."""
+    """A fake zygote that responds but forks nothing."""
 
     def __init__(self, path: Path) -> None:
         self.answer = ray_worker.DONE
@@ -44,10 +44,10 @@ class Zygote:
 
 @pytest.fixture
 def early(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Zygote]:
-    """As a head has started it before there was a raylet."""
+    """Yield a zygote like one that a head starts before its raylet exists."""
     monkeypatch.setenv("RAY_JOB_ID", "01000000")
     monkeypatch.setenv("RAY_RAYLET_PID", "7")
-    monkeypatch.chdir(tmp_path)  # a socket's path may not be long
+    monkeypatch.chdir(tmp_path)  # Socket paths are limited in length.
     zygote = Zygote(Path(ray_worker.EARLY))
     yield zygote
     os.rename("zygote-7-01000000", ray_worker.EARLY)

@@ -1,4 +1,4 @@
-"""The process that Ray's workers are forks of."""
+"""The zygote: the process that Ray's workers are forked from."""
 
 from __future__ import annotations
 
@@ -26,6 +26,6 @@ def test_it_serves_although_one_from_before_a_reboot_has_left_its_socket(tmp_pat
     with subprocess.Popen([sys.executable, ray_zygote.__file__], env=os.environ | own) as zygote:
         try:
             eventually(lambda: is_served(path))
-            eventually(lambda: is_served(path))  # who asks for nothing holds nobody up
+            eventually(lambda: is_served(path))  # A client that sends nothing blocks no other.
         finally:
             zygote.kill()

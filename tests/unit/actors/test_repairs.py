@@ -1,4 +1,4 @@
-"""Actors that cannot start any more are healed by a program, and not too often."""
+"""Actors that can no longer start are repaired by a program, at a limited rate."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_what_is_damaged_is_repaired_once_in_a_while(
         found = Repairs([known], system_seams().clock)
         for times in (1, min(2, runs)):
             found.ended(MEMBER, DAMAGED)
-            found.ended(MEMBER, DAMAGED)  # it is at it
+            found.ended(MEMBER, DAMAGED)  # A repair is already running.
             await comes_true(lambda n=times: notes(path) == "store-1 " * n and not found.running)
         await found.stop()
 

@@ -1,4 +1,4 @@
-"""The simulated disk keeps what was synced and nothing that it need not."""
+"""The simulated disk keeps synced data and may drop everything else."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class _Noting(asyncio.Protocol):
 
 
 class _Pair:
-    """A client "c" and a server "s" that notes what it gets."""
+    """A client "c" and a server "s" that records what it receives."""
 
     def __init__(self, loop: VirtualLoop) -> None:
         self.fabric = Fabric(loop, seeded_randomness("1"), Trace())

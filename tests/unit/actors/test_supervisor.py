@@ -28,7 +28,9 @@ POLICY = Policy(
 
 
 class Obedient:
-    """Starts, answers and stops; `config` says what goes wrong, and how often."""
+    """A component that starts, responds and stops. `config` sets which step fails, and how
+    often.
+    """
 
     refusals: ClassVar[dict[str, int]] = {}
     address = "127.0.0.1:1"
@@ -101,7 +103,7 @@ def ready(supervisor: Supervisor, name: str) -> bool:
 
 
 class Travelling(LocalHost):
-    """Its machine is away at first."""
+    """A host that is initially unavailable."""
 
     is_there = False
 

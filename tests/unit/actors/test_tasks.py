@@ -1,4 +1,4 @@
-"""Background work: what fails goes on, is heard of, and ends with its owner. In virtual time."""
+"""Background tasks restart after failures, report them and stop with their owner. Virtual time."""
 
 from __future__ import annotations
 
@@ -209,7 +209,7 @@ def test_failures_that_are_kept_are_bounded() -> None:
 
 
 class Broken:
-    """A component that says it is well, while a loop of its own always raises."""
+    """A component that reports itself healthy while one of its loops always raises."""
 
     address = None
 

@@ -1,4 +1,4 @@
-"""Which pods leave a drained node, and when its kubelet opens it again."""
+"""Which pods a drain evicts, and when the kubelet uncordons its node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an Experiment says, whom it hits, and what is judged of it."""
+"""Parsing of Experiments, target selection and verdicts."""
 
 from __future__ import annotations
 

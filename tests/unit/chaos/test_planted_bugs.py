@@ -1,4 +1,4 @@
-"""Every experiment that comes with raykube has a bug that it must find."""
+"""Every built-in experiment has a planted bug that it must find."""
 
 from __future__ import annotations
 

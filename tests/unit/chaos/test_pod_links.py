@@ -1,4 +1,4 @@
-"""Which pods a fault of links hits, and what becomes of their packets."""
+"""Which pods a link fault targets, and its effect on their packets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def pod(name: str, node: int, number: int, **spec: Any) -> dict[str, Any]:
 
 
 class Cluster:
-    """Its API and its kubelets."""
+    """A fake API and fake kubelets."""
 
     def __init__(self) -> None:
         self.told: dict[str, Any] = {}

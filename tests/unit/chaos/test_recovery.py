@@ -1,4 +1,4 @@
-"""How soon a cluster was whole after the last fault."""
+"""A cluster's recovery time after the last fault."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cluster.chaos.recovery import Recovery
 
 
 def after(seconds: str) -> Recovery:
-    """A fault ends at second 1. A sign for each second: `+` is whole."""
+    """Replay one sign per second, where `+` is healthy. The fault stops at second 1."""
     recovery = Recovery(1.0)
     for second, sign in enumerate(seconds):
         recovery.note(second, whole=sign == "+")

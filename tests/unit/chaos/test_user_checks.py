@@ -1,4 +1,4 @@
-"""What users' own checks say of their answers."""
+"""How user-defined checks evaluate their responses."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Prometheus(BaseHTTPRequestHandler):
         self.wfile.write(self.body.encode())
 
     def log_message(self, *_: object) -> None:
-        """Nothing."""
+        """Suppress request logging."""
 
 
 @pytest.mark.parametrize(

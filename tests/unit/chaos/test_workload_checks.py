@@ -1,4 +1,4 @@
-"""What an experiment finds out about workloads from the store's revisions."""
+"""The workload checks that an experiment runs on the store's revisions."""
 
 from __future__ import annotations
 

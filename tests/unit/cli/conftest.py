@@ -1,4 +1,4 @@
-"""Every test here has a home of its own, where `raykube` keeps its clusters."""
+"""Gives every test its own raykube home directory."""
 
 from __future__ import annotations
 

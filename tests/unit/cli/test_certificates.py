@@ -1,4 +1,4 @@
-"""`raykube certificates`, over the folder of a cluster that does not run."""
+"""`raykube certificates` on the directory of a stopped cluster."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterSpec:
         (tmp_path / "pki" / f"{name}.key").write_bytes(pair.key)
 
     save("ca", authority.pair)
-    other = pki.Authority.create("front-proxy-ca")  # whoever it vouches for is not ours to renew
+    other = pki.Authority.create("front-proxy-ca")  # Certificates from another CA are not renewed.
     save("front-proxy-ca", other.pair)
     save("api-server-0-proxy-client", other.issue("front-proxy"))
     save("store-client", authority.issue("root", ["raykube:store"]))

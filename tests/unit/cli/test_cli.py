@@ -1,4 +1,4 @@
-"""The command's own parts: folders, networks, kubeconfig files, errors with a next step."""
+"""The command's building blocks: directories, networks, kubeconfig files and error hints."""
 
 import importlib
 import os
@@ -222,7 +222,7 @@ def test_a_bad_duration_is_a_usage_error():
 
 
 def test_ray_is_imported_with_the_token_of_the_new_head_in_its_environment(monkeypatch):
-    """Ray reads its environment once, while it is imported; without a token it is a stranger."""
+    """Ray reads its environment once, on import. Without the token it cannot authenticate."""
     seen = []
     cluster = clusters.create("one")
     for name in ray_head.client_environment(cluster.folder):

@@ -1,4 +1,4 @@
-"""`raykube image`: what a person sees of loading, listing and removing."""
+"""`raykube image`: the output of loading, listing and removing."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.cli.main import cli
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """Files for an image, and a cluster that may have it."""
+    """Create a cluster, and return a directory with files for an image."""
     clusters.create("default")
     root = tmp_path / "root"
     (root / "bin").mkdir(parents=True)

@@ -1,4 +1,4 @@
-"""What `raykube up` says of a cloud is checked before anything is started."""
+"""The cloud options of `raykube up` are validated before anything starts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The process that connects a machine with an ordinary user's cluster."""
+"""The process that forwards connections from the host into a rootless cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands about clusters whose folder is on another machine, and what they say of lost ones."""
+"""Commands for clusters whose directory is on another host, and their reports of lost hosts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The end of a cluster on several machines, one of which may not be there."""
+"""Stopping a multi-host cluster when one host may be unreachable."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ONE, TWO = Machine("10.1.0.1", "a", "1", {}), Machine("10.1.0.2", "b", "2", {})
 
 @pytest.fixture
 def cleaned(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The addresses of machines that were told to remove what they have. Only ONE is there."""
+    """Record the addresses of the hosts that are asked to clean up. Only ONE is reachable."""
     told: list[str] = []
 
     def ask(machine: Machine, _function: str, *_arguments: Any) -> None:

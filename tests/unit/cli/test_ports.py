@@ -1,4 +1,4 @@
-"""Ray gives its workers ports at random: what the components of a cluster do about it."""
+"""How components avoid the random ports of Ray's workers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ranges of pods and Services that somebody chooses, for clusters of one IP family or two."""
+"""Custom pod and Service CIDRs, for single-stack and dual-stack clusters."""
 
 from __future__ import annotations
 

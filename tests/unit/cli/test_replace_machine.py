@@ -1,4 +1,4 @@
-"""What runs elsewhere once a machine is lost, by what the supervisor last said."""
+"""Which components move when a host is lost, according to the supervisor's last status."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def lost(folder: Path, away: set[str]) -> Lost:
     [
         ({"node-1"}, [], []),
         ({"store-1", "scheduler-0", "node-1"}, ["store-1"], ["scheduler-0"]),
-        # Nobody would find the only API server at its new address.
+        # Clients would not find the only API server at its new address.
         ({"api-server-0"}, [], ["api-server-0", "scheduler-0", "node-0", "node-1"]),
     ],
 )

@@ -1,4 +1,4 @@
-"""A cluster's folder, from one start to the next: format, keys, machines, specification."""
+"""A cluster directory across restarts: format, keys, hosts and spec."""
 
 from __future__ import annotations
 

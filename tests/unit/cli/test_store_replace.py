@@ -28,11 +28,11 @@ _spec.loader.exec_module(changes)
 
 
 class Interrupted(Exception):
-    """As by Ctrl-C."""
+    """Simulates Ctrl-C."""
 
 
 class Operator:
-    """Repairs a member of a store, with a supervisor that is this class."""
+    """Repairs a store member, and also acts as its supervisor."""
 
     def __init__(self, store: Any, client: StoreClient, name: str) -> None:
         self.store, self.client, self.name = store, client, name
@@ -46,7 +46,7 @@ class Operator:
         return Replacement(self, self.name, place, self.configure, quiet, 10.0, silent_s=0.3)  # type: ignore[arg-type]
 
     def __getattr__(self, method: str) -> Any:
-        """The client's calls; one that is to be interrupted is made, and nothing after it."""
+        """Forward a call to the client, interrupting right after the chosen call."""
         call = getattr(self.client, method)
         if not method.startswith("member_") or method == "member_list":
             return call

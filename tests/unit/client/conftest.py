@@ -18,7 +18,9 @@ _ENDINGS = (ConnectionError, asyncio.IncompleteReadError, asyncio.CancelledError
 
 
 class Http:
-    """`handler(method, path, query, headers, body, writer)` answers each request."""
+    """A server that passes each request to `handler(method, path, query, headers, body,
+    writer)`.
+    """
 
     def __init__(self, handler):
         self.handler = handler

@@ -14,7 +14,7 @@ def pod(name, **labels):
 
 
 class Seen:
-    """Collects what a handler is told, and waits for it."""
+    """Collects the events that a handler receives, and waits for them."""
 
     def __init__(self, informer):
         self.changes = []

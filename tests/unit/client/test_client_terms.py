@@ -1,4 +1,4 @@
-"""A leader's client: it writes while its term surely goes on, and says which term that is."""
+"""A leader's client writes only while its term is certainly valid, and names that term."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Timeouts of streams: silence ends them, and nothing else does."""
+"""Streams time out only when they are silent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.client.timeouts import IdleTimeout
 
 
 class CountedClock:
-    """Time that goes on only when told; callbacks run as it does."""
+    """A clock that advances on request and runs the callbacks that become due."""
 
     def __init__(self):
         self.now_s = 0.0

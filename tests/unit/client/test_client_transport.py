@@ -59,7 +59,7 @@ def test_many_requests_at_once_use_a_bounded_number_of_connections(with_server, 
 
 
 class CountingNetwork(SystemNetwork):
-    """How many connections were being opened at the same time, and how many in all."""
+    """Counts concurrent and total connection attempts."""
 
     opening = most = tried = 0
 
@@ -349,7 +349,7 @@ def test_the_only_server_may_take_long_to_accept_a_connection(
 
 
 def test_streams_from_a_server_that_went_silent_are_ended(http_server, http_answer, monkeypatch):
-    """A frozen server would never end them: who follows it goes on elsewhere."""
+    """A frozen server would never close them, so the client must move to another server."""
     silent = asyncio.Event()
 
     async def freezing(method, path, query, headers, body, writer):

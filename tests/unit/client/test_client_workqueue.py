@@ -10,7 +10,7 @@ from cluster.client.workers import Workers
 
 
 class ManualClock:
-    """Time that moves only when told."""
+    """A clock that advances only on request."""
 
     def __init__(self):
         self.time_s = 0.0

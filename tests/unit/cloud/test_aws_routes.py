@@ -1,4 +1,4 @@
-"""Where the network of the cloud leads to pods, nodes do not."""
+"""When the cloud network routes pod traffic, nodes set up no overlay."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Addresses of load balancers on the machines that a cluster runs on."""
+"""Load balancer addresses on the hosts of a cluster."""
 
 from __future__ import annotations
 

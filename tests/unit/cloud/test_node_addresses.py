@@ -1,4 +1,4 @@
-"""A Node's addresses, of which its kubelet knows some and its cloud others."""
+"""A Node's addresses, some from its kubelet and some from its cloud provider."""
 
 from __future__ import annotations
 

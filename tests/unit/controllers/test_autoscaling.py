@@ -16,7 +16,9 @@ def names(count, first=0):
 
 
 def advise(samples, current, target=50, unready=0, missing=0, request=1000):
-    """Replicas by utilisation, of ready pods with these samples and some without."""
+    """Return the desired replicas for ready pods with these samples, plus unready and missing
+    pods.
+    """
     ready = names(len(samples))
     groups = decision.Groups(set(ready), set(names(unready, 100)), set(names(missing, 200)))
     every = [*ready, *groups.unready, *groups.missing]

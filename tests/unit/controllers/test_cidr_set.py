@@ -1,4 +1,4 @@
-"""Parts of a network for nodes."""
+"""Allocation of subnets to nodes."""
 
 import ipaddress
 

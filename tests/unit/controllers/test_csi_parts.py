@@ -1,4 +1,4 @@
-"""What the controllers of CSI drivers work out without one."""
+"""The logic of the CSI controllers that needs no driver."""
 
 from __future__ import annotations
 

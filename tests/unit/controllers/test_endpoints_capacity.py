@@ -1,4 +1,4 @@
-"""Endpoints hold 1,000 addresses, whatever stands behind a Service."""
+"""An Endpoints object holds at most 1,000 addresses, however many pods a Service has."""
 
 import pytest
 

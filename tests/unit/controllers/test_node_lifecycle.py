@@ -1,4 +1,4 @@
-"""When a node that renews its Lease no more is given up."""
+"""When a node that stops renewing its Lease is considered lost."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LEASE = {"metadata": {"name": "node-1"}, "spec": {"renewTime": "2026-01-01T00:00
 
 
 class World:
-    """A clock, and an API that takes its time to answer."""
+    """A fake clock and a slow API."""
 
     def __init__(self, answer_s: float) -> None:
         self.now_s, self._answer_s = 0.0, answer_s
@@ -51,7 +51,7 @@ class World:
         return node
 
     async def patch(self, *_: object, **__: object) -> None:
-        """Of taints, which nobody looks at here."""
+        """Ignore taint patches, which these tests do not check."""
 
 
 @pytest.mark.parametrize(("answer_s", "status"), [(0.01, "Unknown"), (20.0, "True")])

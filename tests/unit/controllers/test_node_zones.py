@@ -1,4 +1,4 @@
-"""Which silent nodes lose their pods, and how fast."""
+"""Which unresponsive nodes have their pods evicted, and at what rate."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HAProxy's configuration: texts of users stay texts, and endpoints keep their places."""
+"""HAProxy's configuration: user input is quoted, and endpoints keep their slots."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def plan(text: str, name: str = "x-a") -> Plan:
 
 
 def words(text: str) -> list[list[str]]:
-    """Of each line. Between single quotes HAProxy reads as a shell does."""
+    """Split each line into words. HAProxy treats single quotes as a shell does."""
     made = configuration.text(plan(text), {HTTP: ["127.0.0.1:80"]}, {WEB: (ONE,)})
     return [shlex.split(line) for line in made.splitlines()]
 

@@ -61,7 +61,7 @@ class SmallApi:
             return json.loads(json.dumps(found)) if found else None
 
     def wait(self, check: Callable[[], Any]) -> Any:
-        """Until `check` gives something true; it is asked again after each change."""
+        """Wait until `check` returns a true value, re-evaluating it after each change."""
         with self.lock:
             found = self.lock.wait_for(check, seconds(90))
             assert found, "did not happen in time"

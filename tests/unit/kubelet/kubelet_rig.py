@@ -16,7 +16,7 @@ Object = dict[str, Any]
 
 
 class Rig:
-    """A kubelet on a data folder, and its API."""
+    """A kubelet with a data directory and a fake API."""
 
     def __init__(self, api: Any, data_dir: Path) -> None:
         self.api = api

@@ -1,4 +1,4 @@
-"""Takes what is posted to it by HTTP."""
+"""An HTTP server that records POST requests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing import Any
 
 
 class PostCollector:
-    """Bodies and headers of the requests that it took; it refuses them with a `status` of 400 up.
+    """Records the bodies and headers of accepted requests. A `status` of 400 or more rejects
+    them.
 
     Header names are in lower case.
     """
@@ -36,7 +37,7 @@ def running() -> Iterator[PostCollector]:
             self.end_headers()
 
         def log_message(self, *_: Any) -> None:
-            """Quiet."""
+            """Suppress request logging."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True

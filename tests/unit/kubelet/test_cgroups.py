@@ -1,4 +1,4 @@
-"""Control groups: the numbers, the files of both versions over plain folders, and the real ones."""
+"""cgroups: limit values, v1 and v2 files in plain directories, and real cgroups."""
 
 from __future__ import annotations
 
@@ -270,7 +270,7 @@ def test_a_pod_that_goes_takes_its_processes_along(real: Tree) -> None:
 
 
 def test_a_group_may_be_promised_more_processors_than_the_one_above_it_has(real: Tree) -> None:
-    """As a pod's is where raykube itself runs in a container with few."""
+    """This happens to a pod when raykube itself runs in a container with few CPUs."""
     real.create("few", Limits(cpu_quota_us=50_000))
     real.create("few/pod", Limits(cpu_quota_us=200_000))
     real.create("few/pod/container", Limits(cpu_quota_us=100_000))
@@ -306,7 +306,7 @@ umount /sys/fs/cgroup && mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec "$@"
 
 
 def _opened(folder: Path, *prefix: str) -> tuple[str, str]:
-    """(our own group, the folder of the node's groups), of a process that `prefix` starts."""
+    """Return (own cgroup, the node's cgroup directory) for a process started with `prefix`."""
     command = [*prefix, sys.executable, "-c", OPENS, str(folder)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
@@ -316,7 +316,7 @@ def _opened(folder: Path, *prefix: str) -> tuple[str, str]:
 
 @pytest.fixture
 def unit() -> list[str]:
-    """What starts a command in a unit of systemd that may divide its group."""
+    """Return the prefix that runs a command in a systemd unit with a delegated cgroup."""
     if not os.path.exists("/run/systemd/system") or not os.path.exists(f"{V2}/cgroup.procs"):
         pytest.skip("needs systemd and cgroup v2: scripts/vm has both")
     whose = [] if os.geteuid() == 0 else ["--user"]
@@ -332,7 +332,7 @@ def test_groups_are_inside_the_unit_that_may_divide_its_own(
     if os.geteuid() == 0:
         assert own.endswith(f"/{delegation.PROCESSES}")
         assert os.path.dirname(root) == V2 + os.path.dirname(own)
-    else:  # systemd has given all of the user's services to the user
+    else:  # systemd delegates the user's whole service tree to the user.
         service = f"user@{os.geteuid()}.service"
         assert f"/{service}/" in own
         assert os.path.basename(os.path.dirname(root)) == service

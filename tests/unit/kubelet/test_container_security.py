@@ -376,7 +376,7 @@ def test_containers_of_a_pod_share_dev_shm_for_as_long_as_the_pod_lives(boxed: A
 
 @pytest.fixture
 def shared_folder(tmp_path: Path) -> Iterator[Path]:
-    """On a shared mount, as the whole of most machines is."""
+    """Yield a directory on a shared mount, as the root of most hosts is."""
     folder = tmp_path / "shared"
     folder.mkdir()
     linux.mount(str(folder), str(folder), flags=linux.MS_BIND)
@@ -428,7 +428,7 @@ def test_the_node_sees_what_a_privileged_container_mounts_and_keeps_it(
         await box.output(script, mounts=mounts, privileged=True)
         assert (shared_folder / "own" / "file").exists()
         before = Path("/proc/self/mountinfo").read_text()
-        assert "merged" not in before  # nothing else of the container has come along
+        assert "merged" not in before  # No other mount of the container has propagated.
 
     boxed(test)
 

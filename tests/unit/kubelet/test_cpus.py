@@ -1,4 +1,4 @@
-"""Processors that containers have for themselves."""
+"""Exclusive CPUs for containers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cluster.kubelet.cpus.settings import CpuSettings
 from cluster.kubelet.runtimes.base import Container, Resources
 
 TWO_SOCKETS = {n: (n % 4 // 2, n % 2) for n in range(8)}
-"""Two sockets of two cores of two threads: 0 and 4 are of one core."""
+"""Two sockets with two cores of two threads each. CPUs 0 and 4 share a core."""
 
 
 def pod(uid: str, *cpus: str, **more: Any) -> dict[str, Any]:
@@ -139,7 +139,7 @@ def test_the_kernel_keeps_a_pod_on_its_processors(rig: Rig) -> None:
     static = {"policy": "static", "reserved": str(places[0])}
 
     def runs_on(name: str) -> str:
-        """As the container sees it now."""
+        """Return the CPU set that the container currently sees."""
         found = rig.kubelet._runtime.containers(rig.pod(name)["metadata"]["uid"])
         lines = Path(found[0].log_path).read_text().splitlines() if found else []
         return lines[-1].split()[-1] if lines else ""

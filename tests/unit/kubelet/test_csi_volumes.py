@@ -1,4 +1,4 @@
-"""What drivers of the node are told of a volume, and when they are told it again."""
+"""The calls that CSI node drivers receive for a volume, and when they are repeated."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PUBLISH = "NodePublishVolumeRequest"
 
 
 class Driver:
-    """Says yes to everything, and keeps what it was asked."""
+    """A fake driver that accepts and records every call."""
 
     name = "d.example"
 
@@ -50,7 +50,7 @@ class Tokens:
 
 
 def manager(folder: Path, driver: Driver, **spec: Any) -> VolumeManager:
-    """Of a node with this driver, whose CSIDriver says `spec`."""
+    """Return the volume manager of a node with this driver, whose CSIDriver has `spec`."""
     known = {"volumeLifecycleModes": ["Ephemeral"], **spec}
     objects = SimpleNamespace(has_synced=True, get=lambda _name: {"spec": known})
     facts = CsiFacts(cast(Any, None), cast(Any, objects), cast(Any, Tokens()))

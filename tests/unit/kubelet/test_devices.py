@@ -1,4 +1,4 @@
-"""Which devices containers get, and what becomes of them: decisions, without drivers."""
+"""Device allocation decisions for containers, without drivers."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def test_what_cannot_be_done_is_named() -> None:
 
 
 class Clock:
-    """Sleeps until it is told to go on."""
+    """A clock whose sleeps return only on request."""
 
     def __init__(self) -> None:
         self.slept: list[float] = []

@@ -1,4 +1,4 @@
-"""Which rights to subresources of nodes open which pages of a kubelet."""
+"""Which node subresource permissions grant access to which kubelet endpoints."""
 
 from __future__ import annotations
 

@@ -290,7 +290,7 @@ def test_a_fork_bomb_stays_within_its_pod_and_the_node_goes_on(rig: Rig) -> None
 
 
 class Signals:
-    """What the eviction manager is told."""
+    """Fake signals for the eviction manager."""
 
     def __init__(self) -> None:
         self.low: set[str] = set()
@@ -379,7 +379,7 @@ def ask(rig: Rig, name: str, cpu: str, memory: str = "64Mi") -> None:
 
 
 def cpu_of(rig: Rig, name: str) -> str:
-    """What the status says that the container has."""
+    """Return the container's CPU limit from the pod status."""
     (status,) = ((rig.pod(name) or {}).get("status") or {}).get("containerStatuses") or [{}]
     return str(((status.get("resources") or {}).get("limits") or {}).get("cpu", ""))
 
@@ -404,7 +404,7 @@ def test_a_running_container_gets_other_limits_without_a_restart(rig: Rig) -> No
 
 
 def limits_in(tree: Any, group: str) -> tuple[int, int]:
-    """(processor time per 100 ms, bytes of memory), from the kernel."""
+    """Return (CPU time per 100 ms, bytes of memory) as the kernel has them."""
 
     def text(controller: str, name: str) -> str:
         return (Path(tree.roots[controller]) / group / name).read_text().split()[0]
@@ -515,14 +515,14 @@ def test_a_static_pod_follows_its_file_and_the_api_shows_a_mirror(rig: Rig) -> N
         assert first["metadata"]["ownerReferences"][0]["kind"] == "Node"
         container = first["status"]["containerStatuses"][0]["containerID"]
 
-        rig.api.put("pods", first, "DELETED")  # somebody deletes the mirror: it comes again
+        rig.api.put("pods", first, "DELETED")  # A deleted mirror pod is recreated.
         again = await running()
         assert again["metadata"]["uid"] != first["metadata"]["uid"]
         assert again["status"]["containerStatuses"][0]["containerID"] == container
 
         await rig.kubelet.stop()
         await rig.start(**config)
-        static_file(rig, "kind: [")  # half a file changes nothing
+        static_file(rig, "kind: [")  # A partly written file changes nothing.
         static_file(rig, STATIC % "two")
         second = await running(notes["kubernetes.io/config.hash"])
         assert second["status"]["containerStatuses"][0]["containerID"] != container

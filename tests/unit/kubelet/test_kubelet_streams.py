@@ -35,7 +35,7 @@ HOST = "127.78.3.1"
 
 
 class Pods:
-    """One pod with one real container; it is reached at this machine's own address."""
+    """One pod with one real container, reachable at the host's own address."""
 
     def __init__(self, runtime: ProcessRuntime) -> None:
         self._runtime = runtime
@@ -51,7 +51,7 @@ class Pods:
 
 
 class Answered:
-    """An upgraded connection: what was read behind the head of the answer comes first."""
+    """An upgraded connection that first returns any data read past the response headers."""
 
     def __init__(self, link: Link, head: bytes, rest: bytes) -> None:
         self.link, self._rest = link, rest
@@ -104,7 +104,7 @@ class Rig:
 
 @pytest.fixture
 def run(tmp_path: Path) -> Any:
-    """Runs a test against a kubelet's server, and looks for what is left behind."""
+    """Return a function that runs a test against a kubelet's server and checks for leaks."""
 
     async def whole(test: Callable[[Rig], Awaitable[None]]) -> None:
         runtime = ProcessRuntime(str(tmp_path / "node"))
@@ -277,7 +277,7 @@ def test_endless_pings_are_answered_no_faster_than_they_are_read(run: Any) -> No
                 await asyncio.wait_for(answer.write(flood), 1)
                 sent += len(flood)
         except TimeoutError:
-            pass  # nobody reads the answers, so no more pings are taken
+            pass  # The replies are not read, so the server stops accepting pings.
         assert sent < 64 << 20
         answer.link.abort()
 

@@ -33,7 +33,7 @@ class Seams:
 
 
 class Client:
-    """Answers TokenRequests as a server would, and keeps them."""
+    """Responds to TokenRequests as a server would, and records them."""
 
     def __init__(self, clock: Clock) -> None:
         self.asked: list[Any] = []

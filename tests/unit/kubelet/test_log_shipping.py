@@ -1,4 +1,4 @@
-"""Logs of pods on their way to a central place: none doubled while it answers, none left out."""
+"""Shipping of pod logs: no line is lost, and none is duplicated while the receiver responds."""
 
 from __future__ import annotations
 

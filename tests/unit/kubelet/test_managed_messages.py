@@ -1,4 +1,4 @@
-"""What is said to container managers and what their answers mean, without one."""
+"""Requests to container runtimes and the parsing of their responses, without a runtime."""
 
 from __future__ import annotations
 
@@ -210,7 +210,7 @@ def test_the_status_at_the_end_of_a_command_is_its_exit_code() -> None:
 
 
 class Leaving:
-    """A link to a streaming server that says all it has to say, and is gone when it is answered."""
+    """A link to a streaming server that sends all its data and closes before any reply."""
 
     def __init__(self) -> None:
         self._server = Session()

@@ -1,4 +1,4 @@
-"""What a node uses on its way to a central place, as those who take it read it."""
+"""Shipping of node usage metrics, as the receivers parse them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CONTAINER = Container("u", "c", 0, "id1", "", True, started_at_s=1500.0)
 
 
 class Rig:
-    """A shipper whose node has used a second more of processor time at each measurement."""
+    """A shipper whose node uses one more CPU second at each measurement."""
 
     def __init__(self, collector: PostCollector, waiting_bytes_max: int = 1 << 20) -> None:
         self._seconds = 0

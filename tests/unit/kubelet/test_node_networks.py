@@ -1,4 +1,4 @@
-"""The ranges, routes and far ends of nodes' networks."""
+"""The CIDRs, routes and overlay peers of node networks."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ SECOND = NodeNetwork("10.16.2.0/24", "10.17.0.0/16", "10.16.0.0/15")
 
 
 def apart(work: Callable[[], None]) -> None:
-    """In a network of its own, which goes with it."""
+    """Run `work` in a temporary network namespace."""
     failures: list[BaseException] = []
 
     def run() -> None:
@@ -147,7 +147,7 @@ def test_a_proxy_mode_cleans_up_after_its_node(
 @needs_namespaces
 @pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
 def test_chains_of_a_node_go_with_it_and_those_of_others_stay(tmp_path: Path) -> None:
-    """Also those that nothing knows of any more."""
+    """This includes chains that are no longer recorded anywhere."""
 
     def saved() -> list[str]:
         listed = subprocess.run(["iptables-save", "-t", "nat"], capture_output=True, text=True)
@@ -191,7 +191,7 @@ def test_addresses_that_a_node_holds_go_with_it_and_others_stay(tmp_path: Path) 
 
 
 def accepted() -> set[str]:
-    """The rules of iptables that let something pass."""
+    """Return the iptables rules that accept traffic."""
     listed = subprocess.run(["iptables", "-S"], capture_output=True, text=True, check=True)
     return {line for line in listed.stdout.splitlines() if line.endswith("-j ACCEPT")}
 
@@ -307,7 +307,7 @@ def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> N
         try:
             with here, there:
 
-                def sent() -> Any:  # again: the kernel drops what comes before a new link is up
+                def sent() -> Any:  # Retry: the kernel drops packets until a new link is up.
                     here.sendto(b"hello", (pods[1][1], 8080))
                     return there.recvfrom(10)
 
@@ -326,7 +326,7 @@ def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> N
 def test_a_machine_goes_on_listening_to_the_router_that_gives_it_its_way_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The kernel stops that once it passes packets on."""
+    """By default the kernel ignores router advertisements once forwarding is enabled."""
     way_out = machine_routes.Routed("up0", IPv6Network("::/0"), is_advertised=True)
     monkeypatch.setattr(machine_routes, "table_ipv6", lambda: [way_out])
 
@@ -385,12 +385,12 @@ MACHINES = ("192.0.2.1", "192.0.2.2")
 
 
 def pods_on(number: int) -> tuple[str, str]:
-    """The ranges of the node on a machine."""
+    """Return the pod CIDRs of the node on a host."""
     return f"10.16.{number}.0/24", f"fd00:16::{number}00/120"
 
 
 def join(link: str, number: int) -> None:
-    """What a machine with one node does, with one pod."""
+    """Set up the network of a host with one node and one pod."""
     own, other = MACHINES[number - 1], MACHINES[2 - number]
     with Netlink() as machine:
         machine.set_up(LOOPBACK)
@@ -420,7 +420,7 @@ def test_pods_of_two_machines_reach_each_other_over_both_families(tmp_path: Path
     held = str(tmp_path / "other")
 
     def other(machine: int) -> list[socket.socket]:
-        """Wired to the machine whose network this is."""
+        """Create a second host, linked to the network namespace `machine`."""
         linux.unshare(linux.CLONE_NEWNET)
         namespaces.hold(held)
         with Netlink() as own:

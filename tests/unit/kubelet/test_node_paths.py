@@ -1,4 +1,4 @@
-"""Paths of upstream's nodes on machines that several nodes share."""
+"""Upstream's node paths on hosts that several nodes share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which pods a node takes: what its Node object says of it, and what other pods have of it."""
+"""Pod admission on a node, based on its Node object and the resources of other pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A pod whose own task meets what nobody expected is told of, tried again, and can be deleted."""
+"""A pod whose worker raises an unexpected error is reported, retried and can be deleted."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DECIDE = pod_worker.decide
 
 
 def broken(name: str, times: float) -> Callable[..., Any]:
-    """`pod_worker.decide` with a fault for one pod: it raises so often."""
+    """Wrap `pod_worker.decide` so that it raises `times` times for one pod."""
     raised = 0
 
     def decide(pod: Any, *arguments: Any) -> Any:

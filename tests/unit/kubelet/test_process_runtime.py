@@ -59,7 +59,7 @@ STARTED: list[ProcessRuntime] = []
 
 
 async def runtime_at(data_dir: str, isolation: str) -> ProcessRuntime:
-    """`in_test` stops it."""
+    """Start a runtime, which `in_test` stops."""
     runtime = ProcessRuntime(data_dir)
     STARTED.append(runtime)
     await runtime.start(lambda _uid: None)
@@ -244,7 +244,7 @@ assert os.path.exists(f"/proc/{state['pid']}/status"), state
 def test_hooks_of_drivers_change_the_files_and_mounts_of_the_container_alone(
     data_dir: str, own_users: bool
 ) -> None:
-    """`own_users`: as where an ordinary user runs the cluster."""
+    """`own_users` emulates a rootless cluster."""
     link = f"raykube-test-{uuid.uuid4().hex}"
     on_machine = {"hookName": "createContainer", "path": sys.executable, "timeout": 60}
     on_machine["args"] = [sys.executable, "-c", HOOK, link]
@@ -327,7 +327,7 @@ def test_exec_runs_inside_and_is_cut_off_in_time_and_size(data_dir: str, isolati
 def test_a_command_that_was_cut_off_is_reaped_by_its_own_parent(
     data_dir: str, isolation: str
 ) -> None:
-    """Where the machine's first process reaps nobody, the container could not end otherwise."""
+    """Otherwise the container could not exit on a host whose init does not reap orphans."""
 
     async def test() -> None:
         runtime = await runtime_at(data_dir, isolation)

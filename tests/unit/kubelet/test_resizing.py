@@ -1,4 +1,4 @@
-"""In-place resize: what is given, enforced and told. The kernel's side: test_kubelet_component."""
+"""In-place resize: allocated, enforced and reported values. cgroups: see test_kubelet_component."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_too_much_for_the_node_is_infeasible_and_too_much_now_is_deferred() -> N
 
 
 def whole(cpu: str, **container: Any) -> dict[str, Any]:
-    """A pod with resources for all its containers together."""
+    """Build a pod with pod-level resources."""
     found = {"name": "main", **container}
     amounts = {"requests": {"cpu": cpu}, "limits": {"cpu": cpu}}
     spec = {"containers": [found], "resources": amounts}

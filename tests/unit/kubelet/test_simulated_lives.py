@@ -1,4 +1,4 @@
-"""Lives of simulated pods in time that is only counted: no clock, no API."""
+"""Lifecycles of simulated pods in virtual time, without a clock or an API."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def pod_of(name: str = "p", *, owner: str = "", **spec: Any) -> Object:
 
 
 class Lived:
-    """A pod whose time goes forward from one thing to the next, as its timers ask."""
+    """A pod whose time advances from one timer to the next."""
 
     def __init__(self, pod: Object, text: Object | None = None) -> None:
         self.pod = pod
@@ -52,7 +52,7 @@ class Lived:
         return self
 
     def until(self, at_s: float) -> Lived:
-        """Every timer that is due by then, in order."""
+        """Fire all timers that are due by `at_s`, in order."""
         while (wake := self.step.wake_at_s) is not None and wake <= NOON_S + at_s:
             assert wake > self.now_s, "a timer that changes nothing"
             self.now_s = wake

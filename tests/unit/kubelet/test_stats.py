@@ -1,4 +1,4 @@
-"""What a node and its containers use, measured and told."""
+"""Measuring and reporting the resource usage of a node and its containers."""
 
 from __future__ import annotations
 

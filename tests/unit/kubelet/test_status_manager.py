@@ -1,4 +1,4 @@
-"""How many requests it takes to tell what became of a pod."""
+"""The number of requests needed to report a pod's status."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CREATING, RUNNING = {"phase": "Pending"}, {"phase": "Running"}
 def with_statuses(
     api: Any, test: Callable[[StatusManager, dict[str, Any]], Awaitable[None]]
 ) -> list[str]:
-    """The phases that the API was told of."""
+    """Return the phases that were reported to the API."""
     pod = api.put("pods", {"metadata": {"name": "p", "namespace": "ns"}, "spec": {}})
 
     async def run() -> None:
@@ -62,7 +62,7 @@ def test_whoever_waits_for_what_is_held_back_has_it_sent(api: Any) -> None:
 def test_the_same_status_is_sent_once_though_it_is_set_meanwhile(api: Any) -> None:
     async def test(statuses: StatusManager, pod: dict[str, Any]) -> None:
         statuses.set(pod, RUNNING)
-        await asyncio.sleep(0)  # it is on its way
+        await asyncio.sleep(0)  # The first update is now in flight.
         statuses.set(pod, dict(RUNNING))
         await statuses.flush(pod["metadata"]["uid"])
 

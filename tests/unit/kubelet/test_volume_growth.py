@@ -1,4 +1,4 @@
-"""What a claim is told while its volume grows on the node, and when that fails."""
+"""A claim's status while its volume is expanded on the node, and when expansion fails."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Api:
 
 
 def grow(*errors: NotExpanded | None, asked: str = "4Gi", step: str = growth.PENDING) -> Api:
-    """Of 1Gi to 4Gi, as often as there are entries."""
+    """Expand a claim from 1Gi, with one attempt for each entry of `errors`."""
     status = {"capacity": {"storage": "1Gi"}}
     if step:
         status["allocatedResourceStatuses"] = {"storage": step}

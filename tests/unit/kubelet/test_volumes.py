@@ -1,4 +1,4 @@
-"""Volumes on a node's disk: kinds, owners, parts of volumes, hostile content, and what is left."""
+"""Volumes on a node's disk: types, ownership, subpaths, hostile content and cleanup."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def manager(tmp_path: Path) -> Iterator[VolumeManager]:
 
 
 def fresh(folder: Path) -> VolumeManager:
-    """As a kubelet that has just started has it."""
+    """Return a volume manager like that of a newly started kubelet."""
     plugins = [HostPath(NodePaths(str(folder))), EmptyDir({"memory": "1Gi"})]
     return VolumeManager(str(folder), {"memory": "1Gi"}, plugins)
 
@@ -359,7 +359,7 @@ def test_a_block_device_shows_its_file_until_the_end_of_the_node(tmp_path: Path)
 def test_no_mount_of_a_pod_is_walked_into_when_its_folder_is_removed(
     manager: VolumeManager, tmp_path: Path
 ) -> None:
-    """What a volume's content is worth: a mount that nobody knows of stops the removal."""
+    """To protect volume data, an unknown mount stops the removal."""
     if os.geteuid() != 0:
         pytest.skip("mounts need root")
     place, data = tmp_path / "pods/u/volumes/x", tmp_path / "data"

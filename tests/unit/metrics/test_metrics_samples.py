@@ -1,4 +1,4 @@
-"""From what kubelets tell to what nodes and pods use."""
+"""Computing node and pod usage from kubelet samples."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_the_last_two_measurements_of_a_node_count() -> None:
     samples = Samples()
     samples.put("a", at(1000.0, 10.0, c=1.0))
     assert samples.node("a", 1001.0) is None
-    samples.put("a", at(1000.2, 99.0))  # the kubelet's own copy: not a new one
+    samples.put("a", at(1000.2, 99.0))  # The kubelet's cached sample, not a new one.
     samples.put("a", at(1010.0, 15.0, c=2.0))
     node = samples.node("a", 1011.0)
     assert node is not None

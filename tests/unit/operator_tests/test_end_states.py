@@ -1,4 +1,4 @@
-"""What may differ between the ends of two runs."""
+"""What may differ between the final states of two runs."""
 
 from __future__ import annotations
 

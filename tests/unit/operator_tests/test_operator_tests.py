@@ -152,7 +152,7 @@ def test_what_does_not_show_twice_is_undecided_and_not_passed() -> None:
 
 
 class Runs:
-    """Instead of runs with an operator: these texts are in its ConfigMap at the end."""
+    """Fake runs whose final ConfigMap contains these texts."""
 
     def __init__(self, good: str, disturbed: str) -> None:
         self._texts = {False: iter(good), True: iter(disturbed)}

@@ -1,4 +1,4 @@
-"""What load balancers hear at a Service's `healthCheckNodePort`."""
+"""The responses that load balancers get at a Service's `healthCheckNodePort`."""
 
 from __future__ import annotations
 

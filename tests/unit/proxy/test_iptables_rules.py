@@ -1,4 +1,4 @@
-"""Rules of the proxy as text for iptables-restore: as little as a change needs."""
+"""The proxy's input for iptables-restore, which is minimal for each change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""IPVS: what the kernel lists, and the steps from there to what is wanted."""
+"""IPVS: parsing the kernel's state, and the steps from there to the desired state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of the proxy as text for nftables, and the least text for a change."""
+"""The proxy's nftables rules, and the minimal update for each change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What kube-proxy tells at its own ports."""
+"""kube-proxy's own health and metrics endpoints."""
 
 from __future__ import annotations
 

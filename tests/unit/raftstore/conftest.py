@@ -89,7 +89,7 @@ class MemoryDisk:
         return self.files[path]
 
     def make_folder(self, path: str) -> None:
-        """Folders are implied."""
+        """Do nothing: directories are implicit."""
 
     def list(self, path: str) -> list[str]:
         names = [p.removeprefix(path + "/") for p in self.files if p.startswith(path + "/")]
@@ -183,7 +183,7 @@ class SimulatedMember:
         return outcomes
 
     def compact(self) -> None:
-        """Forget all that is applied, as after a snapshot."""
+        """Discard all applied entries, as after a snapshot."""
         self.wal.forget_before(self.raft.applied_index)
 
     def commands(self) -> list[bytes]:
@@ -240,14 +240,14 @@ class SimulatedCluster:
         return self.members[name]
 
     def relink(self) -> None:
-        """All connections were opened anew."""
+        """Notify all members that their connections were reopened."""
         for name in self.names:
             for peer in self.names:
                 if peer != name:
                     self[name].raft.link_up(peer)
 
     def connect_only(self, *groups: str) -> None:
-        """Cut all links but those inside a group; what is under way elsewhere stays under way."""
+        """Cut all links except those within a group. Messages already queued stay queued."""
         self.cut = {
             (a, b)
             for a in self.names

@@ -1,4 +1,4 @@
-"""Backups: our state through etcd's buckets and back, into data folders that members start from."""
+"""Backups: our state is converted to etcd's buckets and restored into data directories."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def do(machine: Machine, op: Any) -> None:
 
 
 def filled() -> ReplicatedState:
-    """Something of everything that a backup keeps."""
+    """Return a state with an example of everything that a backup contains."""
     state = ReplicatedState()
     machine = state.machine
     lease = execute(machine, Kind.LEASE_GRANT, 100, 0)[0]
@@ -78,7 +78,7 @@ def saved(folder: pathlib.Path, state: ReplicatedState) -> tuple[str, Saved]:
 
 
 def loaded(folder: pathlib.Path) -> ReplicatedState:
-    """What a member starts from in this folder."""
+    """Load the state that a member would start with from this directory."""
     disk = SystemDisk()
     path = snapshot.newest(disk, str(folder))
     assert path is not None
@@ -154,7 +154,7 @@ def test_a_bumped_revision_makes_all_before_it_compacted(tmp_path: pathlib.Path)
 
 
 def etcd_database(path: pathlib.Path, buckets: dict[bytes, list[records.Item]]) -> File:
-    """A database as etcd leaves it in its data folder: without a checksum."""
+    """Write a database as etcd has it in its data directory, without a checksum."""
     file = SystemDisk().open(str(path), create=True)
     writer = BoltWriter(file)
     for name, items in buckets.items():

@@ -1,4 +1,4 @@
-"""Files of bbolt: what is written is read again, and damage is told, never believed."""
+"""bbolt files round-trip, and corruption is reported."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_what_is_written_is_read_again(
 
 
 def revision_keys(number: int, value_bytes: int) -> list[Item]:
-    """As in etcd's bucket `key`, which its tools expect of a file."""
+    """Return items like those in etcd's `key` bucket, which its tools expect."""
     return [(struct.pack(">QcQ", n, b"_", 0), b"v" * value_bytes) for n in range(2, number + 2)]
 
 

@@ -1,4 +1,4 @@
-"""How a client finds the member that leads, in virtual time."""
+"""How a client finds the leader, in virtual time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from raftstore.simulation.cluster import SimulatedCluster
 
 
 async def _search_s(loop: VirtualLoop, seed: int) -> float:
-    """How long a client looks for the leader while it reaches nobody else."""
+    """Return how long a client takes to find the leader when no other member is reachable."""
     cluster = SimulatedCluster(loop, seed, 3)
     for name in cluster.names:
         await cluster.start(name)

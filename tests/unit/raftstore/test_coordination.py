@@ -20,7 +20,7 @@ from raftstore.testing import MemoryStore
 
 
 async def _settle() -> None:
-    """Let everything that can go on in this loop go on."""
+    """Yield to the event loop until all ready tasks have run."""
     for _ in range(20):
         await asyncio.sleep(0)
 

@@ -215,13 +215,13 @@ Frame = tuple[int, int, bytes]
 
 
 async def _frame(reader: asyncio.StreamReader) -> tuple[int, Frame]:
-    """The next one, with its flags first."""
+    """Read the next frame and return its flags and the frame."""
     size, kind, flags, stream = frames.head(await reader.readexactly(frames.HEAD_BYTES), 0)
     return flags, (kind, stream, await reader.readexactly(size))
 
 
 async def _said(address: str, answers: int, parts: tuple[bytes, ...]) -> list[Frame]:
-    """All frames of the server until so many answers are complete, or it closes the connection."""
+    """Return the server's frames until `answers` responses are complete or it disconnects."""
     reader, writer = await asyncio.open_connection(*address.split(":"))
     for part in parts:
         writer.write(part)
@@ -318,7 +318,7 @@ def test_frames_may_come_in_any_pieces(seed: int) -> None:
 
 
 def test_no_more_is_sent_than_the_client_takes() -> None:
-    """Its windows are as HTTP/2 sets them, and it never widens them."""
+    """The client keeps HTTP/2's default flow control windows and never updates them."""
 
     async def scenario() -> None:
         async with _serving() as (address, _, _):

@@ -1,4 +1,4 @@
-"""A member that joins, before it knows who it is."""
+"""A joining member that does not know its identity yet."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class _FailingDisk:
 
 
 def test_a_disk_that_fails_when_the_member_is_told_who_it_is_stops_the_member() -> None:
-    """Not the link that told it: nobody would notice."""
+    """Failing only the link that delivered the identity would go unnoticed."""
 
     async def scenario() -> None:
         seams = replace(system_seams(), disk=_FailingDisk())

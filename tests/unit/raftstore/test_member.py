@@ -290,7 +290,7 @@ def test_a_write_repeated_after_its_answer_was_lost_is_executed_once(
 
 
 class FailingDisk(SystemDisk):
-    """Syncs of files fail once told to."""
+    """A disk whose file syncs fail once `fails` is set."""
 
     fails = False
 

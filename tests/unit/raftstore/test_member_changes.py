@@ -48,7 +48,7 @@ def free_address() -> str:
 
 
 def configure(store: Any, name: str, **settings: Any) -> str:
-    """A member that joins what there is; its peer address."""
+    """Configure a member that joins the existing store, and return its peer address."""
     address = free_address()
     store.configs[name] = {
         **store.configs[store.names[0]],
@@ -83,7 +83,7 @@ async def until_failed(member: Member) -> BaseException:
 
 
 async def settled(change: Callable[[], Awaitable[Any]]) -> Any:
-    """A change, once the members that have just started or were held up answer."""
+    """Retry a membership change until new or stalled members respond."""
     while True:
         try:
             return await change()
@@ -301,7 +301,7 @@ def test_a_member_that_was_away_follows_a_leader_that_it_does_not_know(
             await asyncio.sleep(0.02)
         assert store.leader() == "new"
 
-    patient = [seconds(0.3), seconds(0.6)]  # nobody else campaigns
+    patient = [seconds(0.3), seconds(0.6)]  # No other member starts an election.
     run(tmp_path, 3, scenario, election_timeout_s=patient)
 
 
@@ -392,7 +392,7 @@ def test_one_three_five_and_three_members_under_load_lose_nothing(tmp_path: path
             assert keys(store.members[name]) == keys(store.members[store.leader()])
 
     async def _restart_with_old_configs(store: Any, client: StoreClient, ids: Any) -> None:
-        """Configs that name members of long ago: what is in the log counts."""
+        """Restart with outdated peer lists. The configuration in the log takes precedence."""
         await store.stop(*ids)
         for name in ids:
             store.configs[name] |= {"peers": {"m0": free_address()}, "state": "new"}

@@ -1,4 +1,4 @@
-"""Whose folder it is: decided once, durable, and never guessed."""
+"""A data directory's owner is decided once, stored durably and never guessed."""
 
 from __future__ import annotations
 

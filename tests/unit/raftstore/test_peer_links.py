@@ -1,4 +1,4 @@
-"""Links between members: who is dialled, who is refused, and what does not answer."""
+"""Links between members: dialling, rejection and unresponsive peers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ CLUSTER = 77
 
 
 class SilentAtFirst(SystemNetwork):
-    """The first connection never comes about, as to a machine that is off."""
+    """A network whose first connection attempt hangs, as if the host were off."""
 
     def __init__(self) -> None:
         self.dials = 0
@@ -33,7 +33,7 @@ class SilentAtFirst(SystemNetwork):
 
 
 class Side:
-    """One member's transport, and what it heard."""
+    """One member's transport, and the messages that it received."""
 
     def __init__(self, number: int) -> None:
         self.identity = Identity(CLUSTER, number, incarnation=number)

@@ -38,7 +38,7 @@ def adding(name: str, *, learner: bool = True) -> Change:
 
 
 def voting(name: str) -> Change:
-    """Added as a voter, or let in as one if it was."""
+    """Return a change that adds a voter, or admits it if it is already joining."""
     return lambda configuration: (
         configuration.admitting(name)
         if name in configuration.joining

@@ -1,4 +1,4 @@
-"""What a range may ask for, told by the rules of etcd 3.4."""
+"""Range request options, following the rules of etcd 3.4."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def test_a_lease_is_refused_by_name_when_it_exists_or_lives_too_long() -> None:
 
 
 def test_an_operation_of_an_older_log_is_still_understood() -> None:
-    """Fields were added at the end, so shorter forms mean their defaults."""
+    """Fields were appended later, so shorter encodings use their defaults."""
     assert wire.decode_op([Kind.PUT, b"k", b"v", 0, False]) == Put(b"k", b"v")
     assert wire.decode_op([Kind.RANGE, b"k", b"", 0, 0, False, False]) == Range(b"k")
 

@@ -1,4 +1,4 @@
-"""Users, roles and permissions, told by the rules of etcd 3.4."""
+"""Users, roles and permissions, following the rules of etcd 3.4."""
 
 from __future__ import annotations
 

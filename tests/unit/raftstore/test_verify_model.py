@@ -1,4 +1,4 @@
-"""The model of the checks and the store give the same answers, each from its own code."""
+"""The checker's model and the store, implemented independently, give the same results."""
 
 from __future__ import annotations
 

@@ -127,7 +127,7 @@ def test_a_failing_sync_is_not_swallowed(memory_disk: Any) -> None:
 
 
 def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
-    """The kernel may have dropped the pages and report success: it would be a lie."""
+    """The kernel may have dropped the pages, so a retry could falsely report success."""
     wal = _filled(memory_disk)
     memory_disk.fails = True
     wal.append((b"x", 11, 1))
@@ -164,7 +164,7 @@ def test_a_full_disk_is_told_and_nothing_durable_is_lost(memory_disk: Any) -> No
 def test_a_flipped_bit_is_refused_or_costs_nothing(
     memory_disk: Any, seed: int, value: bytes
 ) -> None:
-    """Also in the very last frame, and whatever it holds; the end mark carries nothing."""
+    """This includes the last frame, whatever it holds. The end marker contains no data."""
     rng = random.Random(seed)
     print(f"seed {seed}")
     wal = _filled(memory_disk, 3, 1 << 16)
@@ -199,7 +199,7 @@ def test_every_bit_of_the_last_frame_is_watched(memory_disk: Any) -> None:
 def test_a_write_that_lacks_any_of_its_sectors_is_cut_off(
     memory_disk: Any, size: int, seed: int, zeros: bool
 ) -> None:
-    """Whatever was written: sectors reach the disk in any order, each wholly or not at all."""
+    """Sectors reach the disk in any order, and each is atomic."""
     memory_disk.files.clear()
     rng = random.Random(seed)
     wal = _filled(memory_disk, 5, 1 << 16)
@@ -221,7 +221,7 @@ def test_a_write_that_lacks_any_of_its_sectors_is_cut_off(
 def test_any_beginning_of_the_last_frame_leaves_all_before_it(
     memory_disk: Any, kept: int, seed: int
 ) -> None:
-    """As a killed process or a copy of the folder may leave it: cut at any byte."""
+    """A killed process or a copy of the directory may truncate the frame at any byte."""
     memory_disk.files.clear()
     wal = _filled(memory_disk, 5, 1 << 16)
     start = wal._offset

@@ -1,4 +1,4 @@
-"""What a log reads when it opens is durable from then on."""
+"""Entries that a log reads when it opens are durable from then on."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What upstream's plugins say of one node after another: slow, plain, and written apart.
+"""A slow, simple, independent implementation of upstream's plugins, one node at a time.
 
-`World` is a cluster and a pod; `reasons` and `scores` are what a scheduler must agree with.
+`World` is a cluster and a pod. A scheduler must agree with `reasons` and `scores`.
 """
 
 from __future__ import annotations
@@ -335,7 +335,7 @@ FILTERS = [unschedulable, node_name, taints, affinity, free_ports, resources, sp
 
 
 def reasons(world, node):
-    """None if the node will do, else what the first filter that refuses it says."""
+    """Return None if the node is feasible, or else the reasons of the first failing filter."""
     for check in [named_nodes, *FILTERS]:
         found = check(world, node)
         if found is not None:
@@ -445,7 +445,7 @@ def pod_affinity_score(world, feasible):
 
 
 def default_constraints(world):
-    """Those of pods that a Service selects and that have none themselves."""
+    """Return the default constraints for a pod that a Service selects and that has none itself."""
     if world.pod["spec"].get("topologySpreadConstraints"):
         return []
     chosen = [

@@ -141,7 +141,7 @@ PORTS = st.none() | st.tuples(
 
 
 FOCUS = st.sampled_from(["anything", "nodes", "spread", "spread", "affinity"])
-"""What a world is about: with everything at once, most nodes are ruled out by the first filter."""
+"""The feature that a world exercises. With all at once, the first filter rejects most nodes."""
 
 
 def rarely(draw, one_in):
@@ -150,7 +150,7 @@ def rarely(draw, one_in):
 
 @st.composite
 def pods(draw, name, focus="anything", subject=False):
-    """`subject`: it is the one to be scheduled, so it has what the world is about."""
+    """Generate a pod. The `subject` is the pod to schedule, so it uses the feature in `focus`."""
     affinity = {}
     spec = {"affinity": affinity}
     if focus in ("anything", "nodes"):

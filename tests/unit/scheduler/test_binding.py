@@ -39,7 +39,7 @@ class Clock:
 
 
 class Recorder(ReservePlugin, PermitPlugin, PreBindPlugin, BindPlugin, PostBindPlugin):
-    """Notes what it is asked; `fails` at one step, with `error`."""
+    """A plugin that records its calls and raises `error` at the step `fails`."""
 
     name = "Recorder"
 

@@ -1,4 +1,4 @@
-"""What the API tells, in whatever order, and what the scheduler then believes."""
+"""The scheduler's cached state after API events in any order."""
 
 from __future__ import annotations
 

@@ -243,7 +243,7 @@ def test_what_is_reserved_for_one_pod_is_not_given_to_the_next():
 
 @pytest.mark.parametrize("finalizer", [True, False], ids=["its finalizer", "its deletion"])
 def test_devices_stay_taken_while_their_claim_is_written_step_by_step(finalizer):
-    """The API tells of the finalizer before the allocation: the next pod must not get them."""
+    """The finalizer event arrives before the allocation. The next pod must not get the devices."""
     mine = claim("c", request())
     columns = columns_of(NODES, **world([mine, claim("d", request())], SLICES[1:]))
     plugin, second = DynamicResources(), PodInfo.of(user("d", name="q"))
@@ -261,7 +261,7 @@ def test_devices_stay_taken_while_their_claim_is_written_step_by_step(finalizer)
 
 
 def allocation_of(columns, *found):
-    """What the pods that use the claims get on n0, one after the other; None: nothing."""
+    """Return the allocation of each claim's pod on n0, in order, or None where it does not fit."""
     plugin, results = DynamicResources(), []
     for name in found:
         try:
@@ -392,7 +392,7 @@ def test_partitions_are_found_if_there_are_some_that_fit_together(sizes, memory,
         assert sum(sizes[int(p.device.identity[2][1:])] for p in picked) <= memory
 
 
-# Against trying everything
+# Comparison with exhaustive search
 
 
 @settings(max_examples=150, deadline=None, print_blob=True)

@@ -1,4 +1,4 @@
-"""Whose pods have to go, and from which node: against plain loops, and in plain cases."""
+"""Selection of preemption victims and nodes, in simple cases and against a naive reference."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ def test_a_dry_run_leaves_the_columns_as_they_were():
     assert [sorted(p.uid for p in cycle.columns.pods_on(n)) for n in "ab"] == before
 
 
-# Against plain loops
+# Comparison with a naive reference
 
 
 def plain_victims(world, node_, budgets):

@@ -41,7 +41,7 @@ def cycle_of(world):
 @THOROUGH
 @given(worlds(), st.sampled_from([0, 16]))
 def test_the_same_nodes_are_feasible_and_score_the_same(world, few):
-    """`few`: whether pods that name their nodes are looked at apart."""
+    """`few` selects whether pods that name their nodes take the separate fast path."""
     with mock.patch("cluster.scheduler.framework.cycle.FEW", few):
         compare(world)
 
@@ -91,7 +91,7 @@ def test_every_plugin_scores_as_upstream_does(world):
 @THOROUGH
 @given(worlds(), st.data())
 def test_columns_that_changed_step_by_step_decide_as_fresh_ones(world, data):
-    """Nodes and pods come, go and come again; answers that were kept are renewed."""
+    """Nodes and pods are added, removed and added again. Cached results must be refreshed."""
     cycle, item = cycle_of(world), PodInfo.of(world.pod)
     columns = cycle.columns
     other = PodInfo.of(data.draw(pods("extra")))

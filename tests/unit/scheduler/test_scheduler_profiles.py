@@ -129,7 +129,7 @@ def test_a_packing_profile_fills_one_node_before_the_next():
 
 
 def test_a_shape_of_utilization_decides_how_gpus_are_packed():
-    """Nodes with GPUs: those in use already are filled, so that others stay whole."""
+    """GPU nodes that are already in use are filled first, so that the others stay empty."""
     shape = [{"utilization": 0, "score": 0}, {"utilization": 100, "score": 10}]
     strategy = {
         "type": "RequestedToCapacityRatio",

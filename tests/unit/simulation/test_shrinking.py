@@ -1,4 +1,4 @@
-"""Few faults that are enough."""
+"""Shrinking a list of faults to a minimal failing set."""
 
 from __future__ import annotations
 

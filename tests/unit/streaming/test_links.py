@@ -1,4 +1,4 @@
-"""Links: nothing is read that nobody wants, relays deliver to the end; SPDY, WebSocket on them."""
+"""Links apply backpressure and relays deliver all data; SPDY and WebSocket run on top of them."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_a_writer_waits_for_a_reader_that_reads_nothing() -> None:
 
         task = asyncio.create_task(write())
         before = -1
-        while written != before:  # until everything on the way is full
+        while written != before:  # Until all buffers are full.
             before = written
             await asyncio.sleep(0.2)
         held = written

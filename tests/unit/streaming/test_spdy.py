@@ -1,4 +1,4 @@
-"""SPDY/3.1: frames in any cut, header blocks with history, streams, and what strangers send."""
+"""SPDY/3.1: arbitrarily split frames, stateful header compression, streams and hostile input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The check that only silent nodes are given up, fed with what a store would hold."""
+"""The check that only unresponsive nodes are marked lost, run on simulated store contents."""
 
 from __future__ import annotations
 

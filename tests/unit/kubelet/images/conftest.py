@@ -22,7 +22,9 @@ Entry = tuple[str, Any]
 
 
 def tar_of(*entries: Entry) -> bytes:
-    """(name, content): bytes are files, None is a folder, a dict is a header's fields."""
+    """Build a tar from (name, content): bytes for a file, None for a directory, or header
+    fields.
+    """
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
         for name, content in entries:
@@ -93,7 +95,9 @@ def store(tmp_path: Path) -> ImageStore:
 
 @pytest.fixture
 def outside(tmp_path: Path) -> Callable[[], dict[str, bytes]]:
-    """What lies beside the folder that a layer is unpacked into; it must stay as it is."""
+    """Return a snapshot function for the files outside the unpack directory, which must not
+    change.
+    """
     (tmp_path / "beside").mkdir()
     (tmp_path / "beside" / "secret").write_bytes(b"secret")
 

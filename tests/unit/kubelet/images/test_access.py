@@ -1,4 +1,4 @@
-"""Which pods may use an image that another pod has brought to the node."""
+"""Which pods may use an image that another pod has pulled to the node."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Clock:
 
 
 class Registry:
-    """And the images of a node. Alice and Bob may have what is private."""
+    """A fake registry and node image store. Alice and Bob may pull private images."""
 
     def __init__(self) -> None:
         self.here: dict[str, Image] = {}

@@ -1,4 +1,4 @@
-"""The process runtime on images: a root of its own, and nothing of the host in sight."""
+"""The process runtime with images: a separate root file system that hides the host."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ async def started(data_dir: str, images: LocalImages) -> ProcessRuntime:
 
 
 def lines_of(data_dir: str, images: LocalImages, *command: str, **changes: Any) -> list[str]:
-    """What a container prints until it ends."""
+    """Run a container to completion and return its output lines."""
     wanted = spec(data_dir, *command, **changes)
 
     async def run() -> None:
@@ -212,7 +212,7 @@ def test_volumes_are_mounted_at_their_places(
 
 
 USERS = 40 * 65_536
-"""Of the machine, that a pod has for itself."""
+"""The first host UID of the pod's user namespace."""
 
 
 def test_root_of_a_pod_with_users_of_its_own_is_nobody_on_the_machine(
@@ -358,7 +358,7 @@ def test_an_image_is_kept_while_a_container_runs_on_it_whoever_asks(
         image = await images.find(IMAGE)
         assert image is not None
         assert container.image_id == image.reference
-        await runtime.stop()  # the kubelet is gone, the container goes on
+        await runtime.stop()  # The container outlives the kubelet.
         assert image.id in await images.in_use()
         with pytest.raises(InUse):
             await images.remove(image.id)

@@ -1,4 +1,4 @@
-"""When images are pulled, what is told of it, and which go when the disk is full."""
+"""When images are pulled, which events are recorded, and which images a full disk evicts."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class Clock:
 
 
 class Pod:
-    """One container that wants an image."""
+    """One container that needs an image."""
 
     def __init__(
         self, folder: Path, service: Service, image: str, policy: str = "IfNotPresent"
@@ -79,7 +79,7 @@ class Pod:
         return []
 
     async def ask(self) -> str:
-        """The reason why it has to wait; "" if it has the image."""
+        """Return the container's waiting reason, or "" if it has the image."""
         rest = (self._secrets, self.changed.set)
         request = Request("uid", "main", 0, self.image, self.policy, *rest)
         try:

@@ -1,4 +1,4 @@
-"""Programs that know the credentials of registries, and what they are told."""
+"""Credential provider plugins for registries, and the requests that they receive."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Clock:
 
 
 class Accounts:
-    """All with the same annotations."""
+    """Fake service accounts that all have the same annotations."""
 
     def __init__(self) -> None:
         self.notes = {"role": "reader"}
@@ -61,7 +61,7 @@ def pod(account: str) -> dict[str, Any]:
 
 
 class Cloud:
-    """A provider `cloud` in a folder of its own."""
+    """A provider named `cloud` in its own directory."""
 
     def __init__(self, folder: Path, code: int = 0, answer: Any = None, **more: Any) -> None:
         self.folder, self.clock, self.accounts = folder, Clock(), Accounts()

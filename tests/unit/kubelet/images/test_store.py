@@ -1,4 +1,4 @@
-"""The store: names stand for content, archives of all kinds come in, users keep what they use."""
+"""The image store: content addressing, loading all archive formats, and keeping images in use."""
 
 from __future__ import annotations
 
@@ -191,7 +191,7 @@ def test_a_root_in_use_by_another_process_cannot_be_removed(
     assert not roots.is_used(image.image_id)
     roots.remove(image.image_id)
     assert not roots.is_unpacked(image.image_id)
-    os.close(roots.use(image))  # and it is unpacked again when somebody wants it
+    os.close(roots.use(image))  # It is unpacked again on demand.
 
 
 def test_an_archive_that_a_shell_has_saved_as_text_is_refused_with_the_remedy(

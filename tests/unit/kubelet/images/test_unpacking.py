@@ -1,4 +1,4 @@
-"""Layers are laid over one another as the specification says, and no layer reaches outside."""
+"""Layers are applied as the OCI specification says, and no layer can write outside the root."""
 
 from __future__ import annotations
 

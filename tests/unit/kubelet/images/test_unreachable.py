@@ -1,4 +1,4 @@
-"""What becomes of a pull when there is no way to the registry, and how proxies lead to one."""
+"""Pulls from an unreachable registry, and pulls through proxies."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ NOBODY = "http://127.0.0.1:9"
 def images_at(
     store: ImageStore, server: str, host_files: str = "offline", **seams: Any
 ) -> LocalImages:
-    """docker.io is at `server`: nothing here asks the real one."""
+    """Redirect docker.io to `server`, so that the real registry is never contacted."""
     registries = settings.parse({"docker.io": {"server": server}})
     return LocalImages(store, registries, replace(system_seams(), **seams), host_files)
 
@@ -92,7 +92,7 @@ class Clock(SystemClock):
 
 
 class Cable(SystemNetwork):
-    """It can be pulled out."""
+    """A network that can be disconnected."""
 
     is_out, tries = False, 0
 
@@ -119,7 +119,7 @@ def test_it_is_asked_again_only_after_a_while(store: ImageStore, own: OwnRegistr
 
 
 class Container:
-    """One that wants an image of docker.io, on a node that cannot get there."""
+    """A container that needs a docker.io image, on a node that cannot reach the registry."""
 
     def __init__(self, store: ImageStore, host_files: str, **container: Any) -> None:
         records = PullRecords(os.path.join(store.folder, "pulls"), "n", Clock())
@@ -209,7 +209,7 @@ def test_the_environment_says_which_proxy_leads_there(
 
 
 def test_plain_http_is_asked_through_a_proxy(store: ImageStore, own: OwnRegistry) -> None:
-    """The proxy of this test answers by itself, as if it had asked the registry."""
+    """The test's proxy responds itself, as if it had contacted the registry."""
 
     async def run() -> None:
         known = {"registry.test:5000": {"plain_http": True}}
@@ -223,7 +223,7 @@ def test_plain_http_is_asked_through_a_proxy(store: ImageStore, own: OwnRegistry
 
 
 class _Tunnel(socketserver.StreamRequestHandler):
-    """An HTTP proxy that knows one server, whatever its name."""
+    """An HTTP proxy that sends every host name to one server."""
 
     def handle(self) -> None:
         line = self.rfile.readline().decode()

@@ -131,13 +131,13 @@ class StockMember:
 
 
 class System:
-    """One of the two: the library as released (`stock`), or what is built on it here."""
+    """The system under test: the unmodified library (`stock`) or our consensus built on it."""
 
     def __init__(self, stock: bool, cluster: Any, monkeypatch: pytest.MonkeyPatch) -> None:
         self.stock, self._cluster, self._monkeypatch = stock, cluster, monkeypatch
 
     def cluster(self, names: str = "ABC", **settings: Any) -> Any:
-        """`settings`: of the library's configuration."""
+        """Create a cluster. `settings` are the library's configuration options."""
         if not self.stock:
             return self._cluster(names)
         now_s = [1000.0]
@@ -147,7 +147,7 @@ class System:
         return net
 
     def alone(self, net: Any, folder: pathlib.Path) -> StockSyncObj:
-        """The library as a cluster of one, with a journal and a dump as files; it leads."""
+        """Return the library as the leader of a one-member cluster with journal and dump files."""
         files = {"journalFile": str(folder / "journal"), "fullDumpFile": str(folder / "dump")}
         member = StockSyncObj(net, net.names[0], **files)
         member.expect_election(0.0)
@@ -157,7 +157,9 @@ class System:
         return member
 
     def expect(self, kept: bool) -> None:
-        """The promise is kept here, and broken by the library: else the scenario shows nothing."""
+        """Assert that ours keeps the guarantee and the library breaks it, which validates the
+        test.
+        """
         if self.stock:
             assert not kept, "the library keeps this promise: the scenario does not show its fault"
         else:

@@ -1,4 +1,4 @@
-"""What PySyncObj 0.3.17 loses with its files, next to what our log does with the same damage."""
+"""The data that PySyncObj 0.3.17 loses on disk, compared with our log under the same damage."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def _propose(net: Any, member: Any, commands: Sequence[bytes]) -> list[Outcome]:
 
 
 async def _our_member(folder: pathlib.Path, keys: Sequence[bytes]) -> list[bytes]:
-    """A member alone puts keys, and takes snapshots after 10 entries; all keys that it has."""
+    """Put keys on a single member that snapshots every 10 entries, and return all its keys."""
     [peer, address] = free_addresses(2)
     config = {
         **{"name": "A", "data_dir": str(folder), "peers": {"A": peer}, "peer_address": peer},

@@ -1,7 +1,7 @@
-"""Faults of PySyncObj 0.3.17, each as a schedule that both it and our consensus go through.
+"""Bugs in PySyncObj 0.3.17, each as a schedule that runs on both it and our consensus.
 
-`system.expect(kept)` fails if ours breaks the promise and also if the library keeps it. The
-numbers t1 to t20 are those of the audit that the overrides in `raftstore.raft.core` answer.
+`system.expect(kept)` fails if ours breaks the guarantee, and also if the library keeps it. The
+numbers t1 to t20 refer to the audit that the overrides in `raftstore.raft.core` address.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def test_t2_what_a_member_never_matched_with_its_leader_is_not_applied(system: A
 
 
 def test_t3_acknowledgements_of_an_older_term_do_not_commit(system: Any) -> None:
-    """B's answers of the first term arrive in the third, when A's log has other entries."""
+    """B's responses from the first term arrive in the third, when A's log has other entries."""
     net = system.cluster("ABCDE")
     a = net.elect("A")
     net.connect_only("AB")
