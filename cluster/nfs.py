@@ -1,7 +1,7 @@
-"""NFS mounts of this machine, bounded in time.
+"""NFS mounts with timeouts.
 
-A server that is away holds up whoever touches its files, for good. So nothing here touches them
-itself: processes of their own do, which can be killed. Errors are OSError.
+An unreachable server blocks any process that accesses its files indefinitely. This module therefore
+accesses them only from subprocesses, which can be killed. Errors are raised as OSError.
 """
 
 from __future__ import annotations
@@ -20,27 +20,27 @@ _DEATH_S = 1.0
 
 
 async def mount(server: str, path: str, target: str, options: Sequence[str] = ()) -> None:
-    """Once, without mount.nfs's own tries over two minutes: who wants it tries again."""
+    """Try once to mount an export. The caller retries, instead of mount.nfs for two minutes."""
     host = f"[{server}]" if ":" in server else server
     given = ",".join(["retry=0", *options])
     await run("mount", "-t", "nfs", "-o", given, f"{host}:{path}", target, timeout_s=MOUNT_S)
 
 
 async def unmount(target: str) -> None:
-    """From the tree at once, whether the server answers or not; it ends with its last user."""
+    """Unmount lazily, which works even if the server is unreachable."""
     command = ("umount", "--lazy", "--internal-only", "--no-canonicalize", target)
     await run(*command, timeout_s=_ANSWER_S)
 
 
 async def measure(path: str) -> tuple[int, int, int]:
-    """Bytes of the file system: size, available, used. TimeoutError if the server is away."""
+    """Return the size, available and used bytes. Raises TimeoutError if the server is down."""
     told = await run("stat", "--file-system", "--format=%S %b %a %f", path, timeout_s=_ANSWER_S)
     block, size, available, free = map(int, told.split())
     return block * size, block * available, block * (size - free)
 
 
 async def run(*command: str, timeout_s: float) -> str:
-    """What it prints. It is killed when its time is over, with all that it has started."""
+    """Run a command and return its output. On timeout, its process group is killed."""
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
     process = await asyncio.create_subprocess_exec(
         *command,
@@ -53,7 +53,7 @@ async def run(*command: str, timeout_s: float) -> str:
     try:
         out, err = await wait_for(process.communicate(), timeout_s)
     except TimeoutError:
-        text = f"{command[0]}: the server did not answer in {timeout_s:.0f} s"
+        text = f"{command[0]}: the server did not respond within {timeout_s:.0f} s"
         raise TimeoutError(text) from None
     finally:
         await _end(process)
@@ -64,7 +64,7 @@ async def run(*command: str, timeout_s: float) -> str:
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:
-    """One that the kernel does not let go of is left behind: it ends when the server is back."""
+    """Kill a process group. A process stuck in the kernel exits when the server returns."""
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

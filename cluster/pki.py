@@ -1,6 +1,6 @@
-"""The cluster's certificate authority: one CA, ECDSA P-256 keys, a certificate per identity.
+"""The cluster CA, which issues one certificate with an ECDSA P-256 key per identity.
 
-The subject is the identity: CN is the user, each O a group, as kube-apiserver reads them.
+The subject is the identity, as kube-apiserver reads it: CN is the user and each O is a group.
 """
 
 from __future__ import annotations
@@ -31,21 +31,21 @@ EXTENDED_USAGES = {
 
 @dataclass(frozen=True)
 class KeyPair:
-    """A certificate and its private key, both PEM."""
+    """A certificate and its private key, both in PEM format."""
 
     certificate: bytes
     key: bytes
 
 
 class Authority:
-    """Signs certificates. Make one with `create`, or from a saved pair."""
+    """A CA that signs certificates. Use `create`, or construct it from a saved key pair."""
 
     def __init__(self, pair: KeyPair) -> None:
         self.pair = pair
         self._certificate = x509.load_pem_x509_certificate(pair.certificate)
         key = serialization.load_pem_private_key(pair.key, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
-            raise ValueError("the authority's key is neither an elliptic curve nor an RSA key")
+            raise ValueError("the CA key is neither an elliptic curve nor an RSA key")
         self._key = key
 
     @classmethod
@@ -67,7 +67,7 @@ class Authority:
         return cls(KeyPair(_pem(certificate), key_pem(key)))
 
     def issue(self, user: str, groups: Sequence[str] = (), *, names: Sequence[str] = ()) -> KeyPair:
-        """A certificate for a client, and for a server too where `names` (DNS or IP) are given."""
+        """Issue a client certificate. With `names` (DNS or IP) it is also a server certificate."""
         key = ec.generate_private_key(ec.SECP256R1())
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         builder = _builder(
@@ -92,10 +92,10 @@ class Authority:
         usages: Sequence[str],
         life: datetime.timedelta,
     ) -> bytes:
-        """A certificate (PEM) for what is requested: subject and alternative names, no more.
+        """Sign a request and return the PEM certificate, copying only the subject and the SANs.
 
-        `usages`: as a CertificateSigningRequest of the API names them. It ends with the
-        authority's own certificate at the latest.
+        `usages` uses the names of the CertificateSigningRequest API. The certificate expires no
+        later than the CA's.
         """
         now = datetime.datetime.now(datetime.UTC)
         ends = min(now + life, self._certificate.not_valid_after_utc)

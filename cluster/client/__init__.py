@@ -1,8 +1,7 @@
-"""The client side of the API: transport, verbs, informers, queues, leader election, events.
+"""The API client: transport, verbs, informers, work queues, leader election and events.
 
-Belongs here: whatever a component needs to read, follow and write objects over HTTP. Does not
-belong here: decisions about particular kinds of objects (controllers, scheduler, kubelet), and
-anything that a server does.
+This package holds what a component needs to read, watch and write objects over HTTP. Decisions
+about particular kinds (controllers, scheduler, kubelet) and server code belong elsewhere.
 """
 
 from cluster.client.config import ClientConfig

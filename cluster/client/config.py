@@ -1,4 +1,4 @@
-"""Where the servers are and who we are: from our own config or from a kubeconfig file."""
+"""Server addresses and client credentials, from a component's config or a kubeconfig file."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ class ClientConfig:
 
     @classmethod
     def from_dict(cls, config: Mapping[str, Any]) -> ClientConfig:
-        """From the `client` part of a component's config. Raises KeyError without servers."""
+        """Read the `client` section of a component's config. Raises KeyError without servers."""
         texts = {name: config.get(name) or "" for name in ("ca", "cert", "key", "token")}
         return cls(tuple(config["servers"]), **texts)
 
     @classmethod
     def from_kubeconfig(cls, path: str, context: str = "") -> ClientConfig:
-        """The named (or current) context of a kubeconfig. Raises ValueError if it is not there."""
+        """Read the named or current context of a kubeconfig. Raises ValueError if it is missing."""
         document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
         chosen = _named(document, "contexts", context or document.get("current-context", ""))
         cluster = _named(document, "clusters", chosen["context"]["cluster"])["cluster"]
@@ -53,7 +53,7 @@ class ClientConfig:
         return replace(_user(user, folder), servers=(cluster["server"],), ca=authority)
 
     def tls(self) -> ssl.SSLContext | None:
-        """A context for https servers; None when all servers speak plain http."""
+        """Return an SSL context for the servers, or None if all of them use plain HTTP."""
         if not any(url.startswith("https:") for url in self.servers):
             return None
         with tempfile.TemporaryDirectory() as folder:
@@ -64,7 +64,7 @@ class ClientConfig:
         return context
 
     def load_certificate(self, context: ssl.SSLContext) -> None:
-        """Have a context show the client's certificate, if there is one."""
+        """Load the client certificate into `context`, if one is configured."""
         if self.cert:
             with tempfile.TemporaryDirectory() as folder:
                 files = [_as_file(getattr(self, name), name, folder) for name in ("cert", "key")]
@@ -72,7 +72,7 @@ class ClientConfig:
 
 
 def users_of(path: str) -> dict[str, ClientConfig]:
-    """The users of a kubeconfig file, without servers. Raises OSError or ValueError."""
+    """Read the users of a kubeconfig file, without servers. Raises OSError or ValueError."""
     document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
     folder = Path(path).parent
     users = document.get("users") or ()
@@ -106,7 +106,7 @@ def _file_or_data(entry: Mapping[str, Any], name: str, folder: Path) -> str:
 
 
 def _as_file(value: str, name: str, folder: str) -> str:
-    """OpenSSL loads keys from files only, so embedded PEM text goes through a private one."""
+    """Return a path for `value`. OpenSSL only loads files, so PEM text is written to one."""
     if not value.lstrip().startswith("-----BEGIN"):
         return value
     path = os.path.join(folder, name)

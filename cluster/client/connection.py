@@ -1,4 +1,4 @@
-"""One HTTP/1.1 client connection: requests one after the other, bodies read as they arrive."""
+"""An HTTP/1.1 client connection with sequential requests and streamed response bodies."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ SWITCHING = 101
 
 
 class ConnectionLost(Exception):
-    """The connection ended before the answer was complete."""
+    """The connection closed before the response was complete."""
 
 
 class Connection(asyncio.Protocol):
-    """Carries one exchange at a time: `send`, then `head`, then `chunk` until it gives b""."""
+    """Handles one exchange at a time: call `send`, `head`, then `chunk` until it returns b""."""
 
     high_water_bytes = 1 << 20
 
@@ -42,7 +42,7 @@ class Connection(asyncio.Protocol):
         self._paused = False
         self._after_upgrade = b""
 
-    # What the pool and the transport call.
+    # Methods used by the pool and the transport.
 
     @property
     def closed(self) -> bool:
@@ -50,29 +50,29 @@ class Connection(asyncio.Protocol):
 
     @property
     def reusable(self) -> bool:
-        """The last answer was read to its end and the server keeps the connection open."""
+        """Whether the last response was fully read and the server keeps the connection open."""
         return self._complete and self._keep_alive and not self._chunks and not self.closed
 
     @property
     def switched(self) -> bool:
-        """The server has agreed to another protocol."""
+        """Whether the server has agreed to switch protocols."""
         return self._head_done and bool(self._parser.get_status_code() == SWITCHING)
 
     def send(self, request: bytes) -> None:
-        """Begin an exchange. Raises ConnectionLost, with nothing sent, if already closed."""
+        """Start an exchange. Raises ConnectionLost, with nothing sent, if already closed."""
         if self.closed or self._transport is None:
             raise ConnectionLost("closed by the server while idle")
         self._begin()
         self._transport.write(request)
 
     async def head(self) -> tuple[int, dict[str, str]]:
-        """Status code and headers (names in lower case). Raises ConnectionLost."""
+        """Return the status code and the headers, with lower-case names. Raises ConnectionLost."""
         while not self._head_done:
             await self._wait()
         return self._parser.get_status_code(), self._headers
 
     async def chunk(self) -> bytes:
-        """The next piece of the body; b"" at its end. Raises ConnectionLost."""
+        """Return the next chunk of the body, or b"" at the end. Raises ConnectionLost."""
         while not self._chunks and not self._complete:
             await self._wait()
         if not self._chunks:
@@ -83,14 +83,14 @@ class Connection(asyncio.Protocol):
         return data
 
     async def write(self, data: bytes) -> None:
-        """More of a request. Waits while the server reads slowly. Raises ConnectionLost."""
+        """Send more of the request body, with backpressure. Raises ConnectionLost."""
         if self.closed or self._transport is None:
             raise self._error or ConnectionLost("closed")
         self._transport.write(data)
         await self._writable.wait()
 
     def upgraded(self) -> Link:
-        """The connection as a link, after an answer 101."""
+        """Return the connection as a `Link` after a 101 response."""
         assert self._transport is not None
         self._link = Link()
         self._link.connection_made(self._transport)
@@ -116,7 +116,7 @@ class Connection(asyncio.Protocol):
         self._changed.set()
 
     def _flow(self) -> None:
-        """Stop reading from the socket while too much waits to be consumed."""
+        """Pause reading from the socket while the buffer is above the high-water mark."""
         full = self._buffered_bytes > self.high_water_bytes
         if self._transport is None or full == self._paused or self._transport.is_closing():
             return

@@ -1,4 +1,4 @@
-"""Base of components that elect a leader among their replicas. Only the leader works."""
+"""Base class for replicated components in which only the elected leader is active."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from cluster.client.rest import Client
 from cluster.http import component_metrics
 
 ELECTION: Mapping[str, float] = {"lease_s": 15.0, "renew_s": 10.0, "retry_s": 2.0}
-"""client-go's defaults."""
+"""The defaults of client-go."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ElectedSettings:
     name: str
-    """Of this replica."""
+    """Name of this replica."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     election: Mapping[str, float] | None = None
-    """Of the replica that works: `lease_s` (15), `renew_s` (10), `retry_s` (2)."""
+    """Leader election timing: `lease_s` (15), `renew_s` (10), `retry_s` (2)."""
     pages: Mapping[str, Any] | None = None
-    """Where it answers `/metrics` and `/healthz`: `address`, `tls`."""
+    """Where to serve `/metrics` and `/healthz`: `address`, `tls`."""
 
 
 class Elected(ABC):
-    """Its config has the settings above, and those of the component itself."""
+    """A leader-elected component. Its config holds the settings above and its own settings."""
 
     lease_name: str
     """The name of the Lease in kube-system, and the client's user agent."""
@@ -49,16 +49,17 @@ class Elected(ABC):
 
     @abstractmethod
     async def lead(self, client: Client) -> None:
-        """The work; runs while this replica leads, and is cancelled when it does not any more.
+        """Do the component's work. This is cancelled when the replica loses leadership.
 
-        Nothing is written by `client` when somebody else may lead (`cluster.client.term`)."""
+        `client` refuses to write once another replica may be the leader (`cluster.client.term`).
+        """
 
     @abstractmethod
     def facts(self) -> Mapping[str, Any]:
-        """Facts for the health, beside whether this replica leads."""
+        """Return health facts in addition to whether this replica is the leader."""
 
     def metrics(self) -> Iterable[str]:
-        """Lines of Prometheus text about the work."""
+        """Return the component's metrics as lines of Prometheus text."""
         return ()
 
     async def start(self, seams: Seams, config: Config) -> None:
@@ -78,12 +79,12 @@ class Elected(ABC):
 
     @property
     def task(self) -> asyncio.Task[None]:
-        """Competes for the lease and works; done only by a defect, or after `stop`."""
+        """The task that competes for the lease and leads. It finishes only on a bug or `stop`."""
         assert self._task is not None, "not started"
         return self._task
 
     async def stop(self) -> None:
-        """End the work, then release the lease so that another replica leads at once."""
+        """Stop the work, then release the lease so that another replica takes over immediately."""
         if self._task is not None:
             await end(self._task)
         if self._pages is not None:

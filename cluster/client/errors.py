@@ -1,19 +1,19 @@
-"""What can go wrong between a client and its servers; server answers are `status.ApiError`."""
+"""Transport errors. An error response from a server is a `status.ApiError` instead."""
 
 from __future__ import annotations
 
 
 class ClientError(Exception):
-    """Base of the transport's errors."""
+    """Base class of transport errors."""
 
 
 class Unreachable(ClientError):
-    """No server could be reached: the request was surely not sent."""
+    """No server could be reached, so the request was not sent."""
 
 
 class UnknownOutcome(ClientError):
-    """The request was sent but no answer came: it may or may not have been carried out."""
+    """The request was sent but no response arrived, so it may or may not have been executed."""
 
 
 class Closed(ClientError):
-    """The client was closed while, or before, the request was made."""
+    """The client was closed before or during the request."""

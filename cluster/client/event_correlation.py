@@ -1,6 +1,6 @@
-"""Which events to write, as client-go's EventCorrelator: count equal ones, merge similar ones.
+"""Deduplicates and aggregates events, like client-go's EventCorrelator and with its limits.
 
-Pure: times are given, results are what to write. Limits are client-go's.
+This module is pure: the caller passes the time and writes the resulting events.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ SIMILAR_WINDOW_S = 600.0
 BURST = 25.0
 REFILL_PER_S = 1.0 / 300.0
 MAX_KEYS = 4096
-"""Entries of each table; the least recently used ones are forgotten."""
+"""Capacity of each table. The least recently used entries are evicted."""
 
 
 @dataclass(frozen=True)
 class Occurrence:
-    """Something that happened to the object that `reference` names."""
+    """One occurrence of an event for the object that `reference` identifies."""
 
     reference: tuple[tuple[str, str], ...]
     type: str
@@ -35,7 +35,7 @@ class Occurrence:
 
 @dataclass
 class Series:
-    """The stored event that equal occurrences are counted on; `name` once it is written."""
+    """A stored event that counts identical occurrences. `name` is set once it is written."""
 
     occurrence: Occurrence
     first_s: float
@@ -66,7 +66,7 @@ class Correlator:
         self._tokens = TokenBuckets(BURST, REFILL_PER_S, MAX_KEYS)
 
     def observe(self, occurrence: Occurrence, now_s: float) -> Series | None:
-        """The series to create or update; None when the object has too many events."""
+        """Return the series to create or update, or None if the object's rate limit is reached."""
         if not self._tokens.spend(occurrence.reference, now_s):
             return None
         occurrence = self._merge(occurrence, now_s)
@@ -76,7 +76,7 @@ class Correlator:
         return series
 
     def _merge(self, occurrence: Occurrence, now_s: float) -> Occurrence:
-        """Beyond ten different messages in a window, all further ones count as one event."""
+        """Aggregate similar events once a window has more than ten different messages."""
         key = (occurrence.reference, occurrence.type, occurrence.reason)
         similar: _Similar = self._similar.recall(key, _Similar(now_s))
         if now_s - similar.last_s > SIMILAR_WINDOW_S:

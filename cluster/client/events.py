@@ -23,8 +23,11 @@ _FIELDS = ("kind", "namespace", "name", "uid", "apiVersion", "fieldPath")
 
 
 class EventRecorder:
-    """`event` returns at once; when the queue is full the event is dropped and counted. Events of
-    one object are written in their order, those of several objects side by side."""
+    """Queues events and writes them in the background.
+
+    When the queue is full, the event is dropped and counted. Events of one object are written in
+    order, and events of different objects concurrently.
+    """
 
     limit = 4000
     writers = 4
@@ -46,13 +49,13 @@ class EventRecorder:
                 self._tasks.keep("event recorder", partial(self._run, queue))
 
     async def stop(self) -> None:
-        """End at once; what still waits is lost."""
+        """Stop immediately and discard the queued events."""
         await self._tasks.stop()
 
     def event(
         self, obj: Object, type_: str, reason: str, message: str, *, field_path: str = ""
     ) -> None:
-        """Report on `obj` (an object, or an ObjectReference). `type_`: "Normal" or "Warning"."""
+        """Record an event for an object or ObjectReference. `type_` is "Normal" or "Warning"."""
         reference = _reference(obj) | ({"fieldPath": field_path} if field_path else {})
         ordered = tuple((name, reference[name]) for name in _FIELDS if reference.get(name))
         subject = str(reference.get("uid") or reference.get("name"))
@@ -63,7 +66,7 @@ class EventRecorder:
         queue.put_nowait(Occurrence(ordered, type_, reason, message[:1024]))
 
     async def flush(self) -> None:
-        """Wait until everything reported so far was handled."""
+        """Wait until all events recorded so far have been processed."""
         for queue in self._queues:
             await queue.join()
 
@@ -83,7 +86,7 @@ class EventRecorder:
                 await self._store(series)
                 return
             except ApiError as error:
-                log.info("event refused: %s", error)
+                log.info("the API server rejected an event: %s", error)
                 self.dropped += 1
                 return
             except ClientError as error:

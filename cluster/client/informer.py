@@ -1,4 +1,4 @@
-"""A local copy of a resource that follows the API, with indexes and change handlers."""
+"""A local cache of a resource that is kept current by a watch, with indexes and handlers."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ Indexer = Callable[[Object], Iterable[str]]
 
 
 class Informer:
-    """Objects read from it are shared with every other reader: copy before changing.
+    """Caches one resource. Cached objects are shared between readers: copy before modifying.
 
-    Handlers get ("add", None, new), ("update", old, new) or ("delete", old, None). They must be
-    quick and must not fail; one that raises is logged and does not stop the others.
+    Handlers receive ("add", None, new), ("update", old, new) or ("delete", old, None), and must
+    return quickly. An exception in a handler is logged and does not affect the other handlers.
     """
 
     def __init__(
@@ -54,14 +54,14 @@ class Informer:
         )
 
     def start(self) -> None:
-        """Begin to follow; a second call does nothing."""
+        """Start listing and watching. Later calls do nothing."""
         if self._task is None:
             self._task = self._tasks.keep(
                 "informer", self.reflector.run, self.resource.group_resource
             )
 
     async def synced(self) -> None:
-        """Return once the first list is in. Raises CancelledError if it was stopped before."""
+        """Wait for the initial list. Raises CancelledError if the informer stops first."""
         assert self._task is not None, "not started"
         async with alongside(self._synced.wait()) as waiter:
             await asyncio.wait([*waiter, self._task], return_when=asyncio.FIRST_COMPLETED)
@@ -70,7 +70,7 @@ class Informer:
 
     @property
     def version(self) -> str:
-        """The handlers have seen every change up to this resource version; "" if unknown."""
+        """The resource version up to which handlers have seen all changes, or "" if unknown."""
         return self.reflector.version
 
     @property
@@ -81,7 +81,7 @@ class Informer:
         await self._tasks.stop()
 
     def get(self, key: str) -> Object | None:
-        """The object with the key `namespace/name`, or `name` if the resource has no namespaces."""
+        """Return the object with the key `namespace/name` (`name` if cluster-scoped), or None."""
         return self._objects.get(key)
 
     def list(self) -> list[Object]:
@@ -91,11 +91,11 @@ class Informer:
         return self._objects.keys()
 
     def by_index(self, name: str, value: str) -> Iterable[Object]:
-        """The objects for which indexer `name` gave `value`."""
+        """Return the objects that the index `name` lists under `value`."""
         return [*self._indexes[name].get(value, {}).values()]
 
     def add_index(self, name: str, indexer: Indexer) -> None:
-        """Index by another property; an index of that name is kept as it is."""
+        """Add an index, unless one with this name exists."""
         if name in self._indexers:
             return
         self._indexers[name] = indexer
@@ -106,7 +106,7 @@ class Informer:
         self._indexes[name] = index
 
     def subscribe(self, handler: Handler) -> None:
-        """Call for every change from now on, after an "add" for everything already known."""
+        """Register a handler. It first receives an "add" for every cached object."""
         self._handlers.append(handler)
         for obj in self.list():
             self._call(handler, "add", None, obj)
@@ -123,7 +123,7 @@ class Informer:
         self._set(meta.key(obj), None if kind == "DELETED" else obj, last=obj)
 
     def _set(self, key: str, new: Object | None, last: Object | None = None) -> None:
-        """Store (or, with None, remove) one object; `last` is its state when it was deleted."""
+        """Store an object, or remove it if `new` is None. `last` is its state at deletion."""
         old = self._objects.get(key)
         if _version(old) == _version(new):
             return
@@ -136,7 +136,7 @@ class Informer:
             self._tell_of(old, new)
 
     def _tell_of(self, old: Object | None, new: Object) -> None:
-        """An object that was deleted and made again unseen is a deletion and an addition."""
+        """Notify the handlers. An object with a new UID is reported as a delete and an add."""
         if old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
             self._tell("delete", old, None)
             old = None
@@ -163,7 +163,7 @@ class Informer:
                 index.setdefault(value, {})[key] = new  # type: ignore[assignment]
 
     def _values(self, indexer: Indexer, obj: Object | None) -> Iterable[str]:
-        """None for an object that the indexer cannot read: the others must not miss theirs."""
+        """Return an object's index values, or none if the indexer fails on this object."""
         try:
             return tuple(indexer(obj)) if obj else ()
         except Exception:

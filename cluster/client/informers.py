@@ -1,4 +1,4 @@
-"""One informer per resource, shared by all that runs in a component."""
+"""Shared informers: one per resource for all code that runs in a component."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Object = dict[str, object]
 
 
 class Informers:
-    """Informers begin to follow as soon as they are asked for."""
+    """Creates informers on demand and starts them immediately."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -34,7 +34,7 @@ class Informers:
         return self._informers[key]
 
     def existing(self, resource: Resource) -> Informer | None:
-        """One of whole objects that somebody has asked for already."""
+        """Return the running informer that caches full objects of `resource`, if any."""
         return self._informers.get((f"{resource.api_version}/{resource.plural}", "", False))
 
     def indexed(self, resource: str, name: str, indexer: Callable[..., Iterable[str]]) -> Informer:
@@ -43,7 +43,7 @@ class Informers:
         return informer
 
     async def ask(self, resource: str, key: str) -> dict[str, Any] | None:
-        """What the API has now; for what must not be decided on a cache that may be behind."""
+        """Read an object from the API server, for decisions that cannot use a stale cache."""
         namespace, _, name = key.rpartition("/")
         page = await self._client.list(resource, namespace, field_selector=f"metadata.name={name}")
         return next(iter(page["items"]), None)

@@ -1,7 +1,7 @@
-"""One leader among equals, by optimistic updates of a Lease object (as client-go does it).
+"""Leader election through optimistic updates of a Lease, as in client-go.
 
-Clocks are never compared between machines: a candidate waits until the record has stood still
-for the whole lease by its own monotonic clock before it takes over.
+Clocks are never compared between hosts. A candidate takes over only after the Lease has been
+unchanged for a whole lease duration on the candidate's own monotonic clock.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ log = logging.getLogger(__name__)
 
 LEASES = "leases.coordination.k8s.io"
 Lead = Callable[[Term], Coroutine[Any, Any, None]]
-"""The work of a leader."""
+"""The function that runs while a replica is the leader."""
 
 
 class LeaderElector:
-    """`renew_s`, the time to renew within, must be shorter than `lease_s`.
+    """Competes for a Lease. The renewal deadline `renew_s` must be shorter than `lease_s`.
 
-    On a machine that is too busy to renew so often a leader takes a longer lease, which it writes
-    into the Lease: to lose it would make the machine busier still.
+    On a host that is too busy to renew in time, the leader writes a longer duration into the Lease,
+    because a leader change would add even more load.
     """
 
     jitter = 1.2
     longest_lease_s = 60.0
     renewals_in_lease = 8
-    """A lease lasts for at least so many of the slowest renewals of late."""
+    """The lease duration is at least this multiple of the slowest recent renewal."""
 
     def __init__(
         self,
@@ -66,12 +66,12 @@ class LeaderElector:
         self._lease_s, self._renew_s, self._retry_s = lease_s, renew_s, retry_s
         self._observed: Object | None = None
         self._observed_is_newest = False
-        """While we lead, nobody else writes the lease: no need to read it after our own writes."""
+        """Only the leader writes the Lease, so it need not read the Lease after its own write."""
         self._observed_at_s = 0.0
         self._held_until_s = 0.0
-        """When we give up the lease that we took or renewed last: counted from the sending."""
+        """When the current lease expires, counted from when the last renewal was sent."""
         self._slowest_s = 0.0
-        """A renewal of late, with the delay of its timer; older ones count less."""
+        """The slowest recent renewal, including timer delay. The value decays over time."""
 
     @property
     def leading(self) -> bool:
@@ -79,17 +79,17 @@ class LeaderElector:
 
     @property
     def leader(self) -> str:
-        """The lease's holder, as last seen."""
+        """The last observed holder of the lease."""
         return str(_spec(self._observed).get("holderIdentity") or "")
 
     async def run(self, lead: Lead) -> None:
-        """Compete for ever. `lead(term)` runs while leading and is cancelled on loss.
+        """Compete for the lease forever. `lead(term)` runs until leadership is lost.
 
-        When `lead` raises, or this task is cancelled, the lease is released after `lead` ended.
+        If `lead` raises or this task is cancelled, the lease is released after `lead` has finished.
         """
         while True:
             await self._acquire()
-            log.info("%s: %s leads", self._name, self.identity)
+            log.info("%s: %s became the leader", self._name, self.identity)
             await self._lead(lead)
             log.warning("%s: %s lost the lease", self._name, self.identity)
 
@@ -106,7 +106,7 @@ class LeaderElector:
         self._term, self._terms = term, self._terms + 1
         lost = False
         try:
-            async with (  # the lease is renewed until the work has ended
+            async with (  # The lease is renewed until the work has stopped.
                 alongside(self._renew_until_lost(term)) as [renewal],
                 alongside(lead(term)) as [work],
             ):
@@ -121,11 +121,11 @@ class LeaderElector:
                 await self._release()
         if not lost:
             work.result()
-            raise RuntimeError("the leader's work ended by itself")
+            raise RuntimeError("the leader function returned unexpectedly")
         renewal.result()
 
     async def _renew_until_lost(self, term: Term) -> None:
-        """Return when the lease could not be renewed for `renew_s`, or is not ours any more."""
+        """Renew the lease until a renewal misses the deadline or another replica holds it."""
         while not term.is_over:
             await self._pause(self._retry_s)
             left_s = term.surely_until_s - self._seams.clock.now()
@@ -145,7 +145,7 @@ class LeaderElector:
 
     @property
     def _long_enough_s(self) -> float:
-        """How long a lease has to be on this machine at this time."""
+        """The lease duration that the current load on this host requires."""
         wanted_s = min(self.longest_lease_s, self.renewals_in_lease * self._slowest_s)
         return max(self._lease_s, wanted_s)
 
@@ -153,7 +153,7 @@ class LeaderElector:
         return lease_s * self._renew_s / self._lease_s
 
     async def _attempt(self, timeout_s: float) -> bool:
-        """Try to take or renew the lease once; an error counts as "not now"."""
+        """Try once to acquire or renew the lease. Return False on any error."""
         begun_s = self._seams.clock.now()
         try:
             async with timeout(self._seams.clock, timeout_s):
@@ -183,7 +183,7 @@ class LeaderElector:
         return True
 
     async def _read(self) -> None:
-        """See the lease as it is now; there may be none."""
+        """Read the current Lease, which may not exist."""
         try:
             self._observe(await self._client.get(LEASES, self._name, self._namespace))
         except ApiError as error:
@@ -192,18 +192,18 @@ class LeaderElector:
             self._observed = None
 
     def _goes_on(self, term: Term) -> bool:
-        """Whether the lease, as it was seen last, is that of our term."""
+        """Whether the last observed Lease still belongs to `term`."""
         return self._observed is not None and term.is_of(self._observed)
 
     def _held_by_other(self) -> bool:
-        """Whether someone else holds the lease and it has not run out by our own clock."""
+        """Whether another replica holds a lease that has not expired on the local clock."""
         if not self.leader or self.leader == self.identity:
             return False
         return self._runs_out_at_s > self._seams.clock.now()
 
     @property
     def _runs_out_at_s(self) -> float:
-        """By our own clock, unless the holder renews it."""
+        """When the lease expires on the local clock, unless its holder renews it."""
         duration_s = _spec(self._observed).get("leaseDurationSeconds") or self._lease_s
         return self._observed_at_s + float(duration_s)
 
@@ -223,7 +223,7 @@ class LeaderElector:
         }
 
     def _renewed(self, old: Object, lease_s: float) -> Object:
-        """A new term has a number of its own, even if its holder is that of the term before."""
+        """Return the renewed Lease. Each term gets a new number, even with the same holder."""
         lease = copy.deepcopy(old)
         spec = lease.setdefault("spec", {})
         if self._term is None:
@@ -241,17 +241,17 @@ class LeaderElector:
         }
 
     async def _release(self) -> None:
-        """Let a waiting candidate take over at once; best effort, since the lease runs out."""
+        """Release the lease so that a candidate can take over. On failure it simply expires."""
         if self._observed is None or self.leader != self.identity:
             return
         try:
             async with timeout(self._seams.clock, self._renew_s / 2):
                 await self._give_up()
         except (ApiError, ClientError, TimeoutError) as error:
-            log.warning("%s: the lease was not released: %s", self._name, error)
+            log.warning("%s: failed to release the lease: %s", self._name, error)
 
     async def _give_up(self) -> None:
-        """A renewal that was cancelled may have happened: then the newest version is ours, too."""
+        """Write the released Lease. A conflict may come from our own cancelled renewal."""
         try:
             self._observe(await self._client.update(LEASES, self._released()))
         except ApiError as error:

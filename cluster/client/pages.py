@@ -1,5 +1,6 @@
-"""An HTTPS server with `/metrics`, `/healthz`, `/statusz` and `/flagz`, for components that serve
-nothing else."""
+"""An HTTPS server for `/metrics`, `/healthz`, `/statusz` and `/flagz`, used by components that
+serve nothing else.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ TEXT = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def health_pages() -> Mapping[str, Page]:
-    """`/healthz`, and the results of its checks."""
+    """Return the `/healthz` page and the page with the results of its checks."""
     metrics = HealthMetrics()
 
     def healthz() -> str:
@@ -35,7 +36,7 @@ def health_pages() -> Mapping[str, Page]:
 
 
 class Pages:
-    """Serves texts by path, to whom has a certificate of the cluster's authority."""
+    """Serves text pages by path to clients with a certificate from the cluster CA."""
 
     def __init__(
         self, seams: Seams, component: str, pages: Mapping[str, Page], settings: Mapping[str, Any]
@@ -44,7 +45,7 @@ class Pages:
         self._about = ZPages(component, settings, pages, seams.clock.wall)
 
     async def start(self, address: str, files: Mapping[str, str]) -> str:
-        """Listen on `host:port` (port 0: any); where it is reached."""
+        """Listen on `host:port` (0 picks a free port) and return the actual address."""
         host, _, port = address.rpartition(":")
         await self._listener.start(host, int(port), tls.server_context(files))
         return f"{host}:{self._listener.port}"

@@ -1,4 +1,4 @@
-"""The URLs of the API: resource, namespace, name and subresource to path and query."""
+"""Builds API URLs from a resource, namespace, name and subresource."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from cluster.machinery.resources import Resource
 
 
 def resource_of(named: str | Resource) -> Resource:
-    """A Resource as it is, or the one of that name. Raises KeyError for an unknown name."""
+    """Resolve a resource name, or return a Resource unchanged. Raises KeyError if unknown."""
     return named if isinstance(named, Resource) else resources.find(named)
 
 
 def path(resource: Resource, namespace: str = "", name: str = "", subresource: str = "") -> str:
-    """`/api/v1/namespaces/NS/pods/NAME/log` and the like; no namespace means all of them."""
+    """Build a path such as `/api/v1/namespaces/NS/pods/NAME/log`. No namespace means all."""
     parts = ["apis" if resource.group else "api", resource.api_version]
     if namespace and resource.namespaced:
         parts += ["namespaces", quote(namespace, safe="")]
@@ -25,6 +25,6 @@ def path(resource: Resource, namespace: str = "", name: str = "", subresource: s
 
 
 def with_query(target: str, query: Mapping[str, str | int | None]) -> str:
-    """Parameters that are None or empty are left out."""
+    """Append a query string, omitting parameters that are None or empty."""
     given = {name: value for name, value in query.items() if value not in (None, "")}
     return f"{target}?{urlencode(given)}" if given else target

@@ -1,4 +1,4 @@
-"""Writing the status of a pod, and ways to end it."""
+"""Helpers that update a pod's status, evict a pod or delete it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def patch_status(client: Client, pod: Object, status: Object) -> Object:
 
 
 async def is_gone(client: Client, pod: Object) -> bool:
-    """Whether it does not exist any more; another one may have its name."""
+    """Whether this pod no longer exists. Another pod may have taken its name."""
     metadata = pod["metadata"]
     try:
         found = await client.get("pods", metadata["name"], metadata["namespace"])
@@ -33,14 +33,15 @@ async def is_gone(client: Client, pod: Object) -> bool:
 
 
 async def evict(client: Client, name: str, namespace: str) -> None:
-    """Raises ApiError, with the code 429 if a PodDisruptionBudget keeps the pod."""
+    """Evict a pod. Raises ApiError, with code 429 if a PodDisruptionBudget forbids it."""
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
     await client.create("pods", eviction, namespace, subresource="eviction", name=name)
 
 
 async def remove_now(client: Client, pod: Object) -> None:
-    """Delete this very pod, of which nothing runs any more, without a grace period; done too if it
-    is gone, or another one has its name. Raises ApiError.
+    """Delete a pod whose containers have stopped, by UID and without a grace period.
+
+    Succeeds if the pod is already gone or another pod has its name. Raises ApiError.
     """
     metadata = pod["metadata"]
     name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]

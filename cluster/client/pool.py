@@ -1,4 +1,4 @@
-"""The bounded set of connections to one server; idle ones are kept for the next request."""
+"""A bounded pool of connections to one server. Idle connections are reused."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from cluster.client.errors import Closed, Unreachable
 from cluster.client.timeouts import timeout
 
 CONNECT_S = 3.0
-"""How long a connection may take, TLS included, before another server is asked."""
+"""Timeout for connecting, including the TLS handshake, before another server is tried."""
 
 
 @dataclass(frozen=True)
 class Server:
-    """Where a server listens, from a URL such as `https://127.1.0.1:6443`.
+    """A server address, parsed from a URL such as `https://127.1.0.1:6443`.
 
-    `name`: what its certificate must bear, if that is not its host.
+    `name` is the name expected in the server's certificate if it differs from the host.
     """
 
     url: str
@@ -35,7 +35,7 @@ class Server:
 
     @classmethod
     def parse(cls, url: str) -> Server:
-        """Raises ValueError for anything but http and https URLs with a host."""
+        """Parse an http or https URL with a host. Raises ValueError otherwise."""
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise ValueError(f"not an http(s) URL: {url!r}")
@@ -45,10 +45,11 @@ class Server:
 
 
 class Pool:
-    """At most `limit` connections are in use at once; further callers wait for one.
+    """Hands out at most `limit` connections at a time. Further callers wait.
 
-    Only `opened_at_once` are being opened: TLS takes processor time, and of many that are begun
-    together all may be late. Who waits for that often gets one that has become free.
+    At most `opened_at_once` connections are opened concurrently, because TLS handshakes use CPU and
+    many parallel handshakes could all time out. A waiting caller often gets a released connection
+    instead.
     """
 
     idle_s = 30.0
@@ -63,7 +64,7 @@ class Pool:
         opened_at_once: int = 8,
         spare: Pool | None = None,
     ) -> None:
-        """`spare`: a pool whose idle connections this one takes before it opens one."""
+        """Create a pool. It takes idle connections from the pool `spare` before opening any."""
         self.server = server
         self.connect_timeout_s = connect_timeout_s
         self._seams = seams
@@ -78,7 +79,7 @@ class Pool:
         self._closed = False
 
     async def acquire(self) -> Connection:
-        """A connection for one exchange. Raises Unreachable or Closed; nothing was sent."""
+        """Return a connection for one exchange. Raises Unreachable or Closed."""
         await self._slots.acquire()
         try:
             connection = self._take_idle() or await self._open()
@@ -89,7 +90,7 @@ class Pool:
         return connection
 
     def release(self, connection: Connection) -> None:
-        """Give a connection back; it is closed unless its exchange was finished cleanly."""
+        """Return a connection to the pool, or close it if its exchange did not complete."""
         self._used.discard(connection)
         retired = connection in self._retired
         self._retired.discard(connection)
@@ -104,14 +105,14 @@ class Pool:
         self.drop()
 
     def retire(self) -> None:
-        """Take no connection again that is open now; what goes on there ends in peace."""
+        """Stop reusing the open connections, but let their current exchanges finish."""
         for connection, _ in self._idle:
             connection.close()
         self._idle.clear()
         self._retired = set(self._used)
 
     def drop(self) -> None:
-        """End every connection; what goes on there fails."""
+        """Close all connections. Exchanges in progress fail."""
         for connection in [*self._used, *(item for item, _ in self._idle)]:
             connection.close()
         self._idle.clear()
@@ -126,7 +127,7 @@ class Pool:
         return self._spare._take_idle() if self._spare is not None else None
 
     async def _open(self) -> Connection:
-        """Who has waited for a turn may learn from others that the server cannot be reached."""
+        """Open a connection. Fail early if another attempt failed while this one was queued."""
         failure = self._failure
         async with self._turns:
             if self._failure is not None and self._failure is not failure:

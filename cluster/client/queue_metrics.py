@@ -8,11 +8,11 @@ from actors.seams import Clock
 from cluster.machinery.histogram import Histogram
 
 BOUNDS_S = (0.0001, 0.001, 0.01, 0.1, 1.0, 10.0, 100.0)
-"""Upper bounds of buckets, in seconds."""
+"""Upper bounds of the histogram buckets, in seconds."""
 
 
 class QueueMetrics:
-    """Told by the queue of what happens to its keys."""
+    """Records the queue's operations on its keys."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -35,7 +35,7 @@ class QueueMetrics:
         self.worked.observe(now_s - self._working.pop(key, now_s))
 
     def lines(self, name: str, depth: int) -> Iterator[str]:
-        """Prometheus text; `name`: of the queue, `depth`: how many keys wait in it."""
+        """Yield Prometheus text for the queue `name`, which holds `depth` keys."""
         labels = f'name="{name}"'
         ages_s = [self._clock.now() - since_s for since_s in self._working.values()]
         yield f"workqueue_depth{{{labels}}} {depth}"

@@ -1,4 +1,4 @@
-"""Lists a resource, then watches it from there: feeds an informer."""
+"""Feeds an informer by listing a resource and then watching it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Reflector:
 
     page = 500
     idle_s = 90.0
-    """A silent watch is opened anew: its server may be frozen (bookmarks come more often)."""
+    """Reopen a watch after this long without events or bookmarks: its server may be frozen."""
 
     def __init__(
         self,
@@ -62,8 +62,11 @@ class Reflector:
         return self._version
 
     async def run(self) -> None:
-        """Until cancelled. Errors are retried with back-off; 410 starts over with a list, and so
-        does a call after one that has raised what nobody expected."""
+        """List and watch until cancelled, retrying errors with back-off.
+
+        The resource is listed again after a 410 response, and when `run` is restarted after an
+        unexpected exception.
+        """
         while True:
             try:
                 await self._round()

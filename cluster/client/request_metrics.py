@@ -1,4 +1,4 @@
-"""What a component asks of API servers, under client-go's names (`rest_client_*`)."""
+"""Metrics of a component's API requests, under client-go's names (`rest_client_*`)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.histogram import Histogram
 TOTAL, DURATION = "rest_client_requests_total", "rest_client_request_duration_seconds"
 BOUNDS_S = (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60)
 FAILED = "<error>"
-"""In place of a status, where there was no answer."""
+"""The status label of a request that got no response."""
 
 
 class RequestMetrics:
@@ -19,12 +19,12 @@ class RequestMetrics:
         self._durations = defaultdict[tuple[str, str], Histogram](lambda: Histogram(BOUNDS_S))
 
     def observe(self, host: str, method: str, status: int | str, duration_s: float) -> None:
-        """One attempt, until its answer began."""
+        """Record one attempt. `duration_s` is the time until the response headers arrived."""
         self._counts[host, method, status] += 1
         self._durations[host, method].observe(duration_s)
 
     def lines(self) -> Iterator[str]:
-        """Prometheus text."""
+        """Yield the metrics as Prometheus text."""
         yield f"# TYPE {TOTAL} counter"
         for (host, method, status), count in self._counts.items():
             yield f'{TOTAL}{{code="{status}",host="{host}",method="{method}"}} {count}'

@@ -1,4 +1,4 @@
-"""The API's verbs over the transport: objects are plain dicts, refusals are `ApiError`."""
+"""The API verbs. Objects are plain dicts, and error responses raise `ApiError`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _METADATA = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1,appl
 
 
 class Client:
-    """Raises ApiError for what a server answered, Unreachable or UnknownOutcome otherwise."""
+    """An API client. Error responses raise ApiError; transport failures raise ClientError."""
 
     retries_when_throttled = 5
     max_retry_after_s = 10.0
@@ -51,8 +51,12 @@ class Client:
         requests_at_once: int = 32,
         metrics: RequestMetrics | None = None,
     ) -> None:
-        """`term`: nothing is written outside of it. `requests_at_once`: further ones wait.
-        `metrics`: of another client, which then count the requests of both."""
+        """Create a client.
+
+        With `term`, writes are refused outside that leadership term. Requests beyond
+        `requests_at_once` wait. Pass another client's `metrics` to count the requests of both
+        together.
+        """
         self.config = config
         self.token = config.token
         self.seams = seams
@@ -66,30 +70,33 @@ class Client:
         )
 
     def during(self, term: Term) -> Client:
-        """The same client, over the same connections, for what a leader does in its term."""
+        """Return a client that shares these connections and writes only during `term`."""
         client = copy.copy(self)
         client.term = term
         return client
 
     def with_token(self, token: str, user_agent: str) -> Client:
-        """Another user's client, over the same connections: for a client without certificate."""
+        """Return a client for another user that shares these connections.
+
+        The original client must not have a client certificate.
+        """
         client = copy.copy(self)
         client.token, client.user_agent = token, user_agent
         return client
 
     def use_certificate(self, cert: str, key: str) -> None:
-        """Be known by another certificate (files) from now on, on new connections."""
+        """Switch to another client certificate, given as file paths, and reconnect."""
         self.config = dataclasses.replace(self.config, cert=cert, key=key)
         if self._tls is not None:
             self._tls.load_cert_chain(cert, key)
         self._transport.reconnect()
 
     async def get(self, resource: Named, name: str, namespace: str = "") -> Object:
-        """One object. Raises ApiError (404) if it is not there."""
+        """Get an object. Raises ApiError (404) if it does not exist."""
         return await self._call("GET", path(resource_of(resource), namespace, name))
 
     async def find(self, resource: Named, name: str, namespace: str = "") -> Object | None:
-        """One object, or None if there is none of that name."""
+        """Get an object, or return None if it does not exist."""
         try:
             return await self.get(resource, name, namespace)
         except ApiError as error:
@@ -109,7 +116,7 @@ class Client:
         resource_version: str | None = None,
         metadata_only: bool = False,
     ) -> Object:
-        """One page; every item is given the apiVersion and kind that lists leave out."""
+        """List one page. Each item gets the apiVersion and kind that lists omit."""
         kind = resource_of(resource)
         query = {
             "labelSelector": label_selector,
@@ -136,7 +143,7 @@ class Client:
         subresource: str = "",
         name: str = "",
     ) -> Object:
-        """The object as stored. `name` is that of the parent of a subresource."""
+        """Create an object and return it as stored. For a subresource, `name` is the parent."""
         kind = resource_of(resource)
         space = namespace or _namespace_of(obj, kind)
         return await self._call("POST", path(kind, space, name, subresource), obj)
@@ -144,7 +151,7 @@ class Client:
     async def update(
         self, resource: Named, obj: Mapping[str, Any], *, subresource: str = ""
     ) -> Object:
-        """Replace; with `metadata.resourceVersion` set, only if it is still the latest."""
+        """Replace an object. If `metadata.resourceVersion` is set, it must be the latest."""
         kind = resource_of(resource)
         name = obj["metadata"]["name"]
         return await self._call("PUT", path(kind, _namespace_of(obj, kind), name, subresource), obj)
@@ -160,7 +167,7 @@ class Client:
         subresource: str = "",
         force: bool = False,
     ) -> Object:
-        """`kind`: merge, strategic, json (a list of operations) or apply."""
+        """Patch an object. `kind` is merge, strategic, json (a list of operations) or apply."""
         target = path(resource_of(resource), namespace, name, subresource)
         if kind == "apply":
             query = {"fieldManager": self.user_agent, "force": str(force).lower()}
@@ -178,8 +185,10 @@ class Client:
         uid: str | None = None,
         resource_version: str | None = None,
     ) -> Object:
-        """A Status, or the object that now waits for finalizers or its grace period. `uid` and
-        `resource_version`: 409 if the object has another one."""
+        """Delete an object. `uid` and `resource_version` are preconditions (409 on mismatch).
+
+        Returns a Status, or the object if it waits for finalizers or its grace period.
+        """
         options = _delete_options(grace_period_s, propagation, uid, resource_version)
         return await self._call("DELETE", path(resource_of(resource), namespace, name), options)
 
@@ -192,7 +201,7 @@ class Client:
         field_selector: str = "",
         timeout_s: float = 60.0,
     ) -> None:
-        """Everything of a kind in a namespace, or what the selector names of it."""
+        """Delete all objects of a resource in a namespace that match the selector."""
         query = {"fieldSelector": field_selector}
         target = with_query(path(resource_of(resource), namespace), query)
         body = json_codec.encode(_delete_options(None, propagation, None, None))
@@ -214,9 +223,9 @@ class Client:
         bookmarks: bool = False,
         metadata_only: bool = False,
     ) -> AsyncIterator[tuple[str, Object]]:
-        """(type, object) after `resource_version`, until the server ends the stream.
+        """Yield (type, object) for events after `resource_version` until the stream closes.
 
-        An ERROR event is raised as ApiError (410: list again). Close the iterator when done.
+        An ERROR event raises ApiError; after a 410, list again. Close the iterator when done.
         """
         query = {
             "watch": "true",
@@ -248,14 +257,14 @@ class Client:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> Response:
-        """Any request; the answer is returned whatever its status is."""
+        """Send any request and return the response, whatever its status."""
         request = self._request(method, path, headers or {}, body or b"")
         return await self._transport.request(request, self.timeout_s)
 
     async def stream(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None
     ) -> Stream:
-        """A body to read as it comes (logs). Raises ApiError unless the status is 2xx."""
+        """Open a streamed response, such as logs. Raises ApiError unless the status is 2xx."""
         request = self._request(method, path, headers or {})
         stream = await self._transport.stream(request, self.timeout_s)
         if 200 <= stream.status < 300:
@@ -266,7 +275,7 @@ class Client:
             stream.close()
 
     async def close(self) -> None:
-        """Close every connection; requests under way fail."""
+        """Close all connections. Requests in progress fail."""
         await self._transport.close()
 
     def _request(
@@ -304,9 +313,9 @@ class Client:
         raise _error_of(response.status, response.body)
 
     def _throttled_s(self, response: Response) -> float | None:
-        """How long a server asks us to wait that has not carried the request out.
+        """Return the Retry-After delay of a request that was not executed, or None.
 
-        It is overloaded (429), or starting, or has no store at the moment (503).
+        The server is overloaded (429), or is starting or cannot reach the store (503).
         """
         if response.status not in (429, 503) or "retry-after" not in response.headers:
             return None
@@ -339,12 +348,12 @@ def _delete_options(
 
 
 def _error_of(status: int, body: bytes) -> ApiError:
-    """The Status object of an answer, or one made up for an answer that has none."""
+    """Build an ApiError from the response's Status object, or from its text without one."""
     with contextlib.suppress(BadRequest):
         obj = json_codec.decode(body)
         if obj.get("kind") == "Status":
             return ApiError({"code": status, **obj})
-    text = body[:200].decode("utf-8", "replace") or f"the server answered {status}"
+    text = body[:200].decode("utf-8", "replace") or f"the server returned {status}"
     return failure(status, _REASONS.get(status, "Unknown"), text)
 
 
@@ -352,7 +361,7 @@ _REASONS = {401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 409: "Confli
 
 
 async def _lines(stream: Stream) -> AsyncIterator[bytes]:
-    """Frames of a watch: one JSON object per line, however the chunks fall."""
+    """Split a watch stream into lines, each a JSON object, regardless of chunk boundaries."""
     parts: builtins.list[bytes] = []
     async for chunk in stream.chunks():
         *whole, rest = chunk.split(b"\n")

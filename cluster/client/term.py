@@ -1,4 +1,4 @@
-"""A term of leadership. A leader's writes are valid only within it."""
+"""A leadership term. A leader may write only during its term."""
 
 from __future__ import annotations
 
@@ -12,15 +12,17 @@ from cluster.machinery.fencing import Fence
 
 
 class TermOver(Unreachable):
-    """The write was not sent, since somebody else may lead by now."""
+    """The write was not sent because another replica may be the leader by now."""
 
 
 class Term:
-    """`surely_until_s` is moved by whoever renews the lease, counted from before the renewal was
-    sent: as others wait for longer than that from when they see it, nobody else leads until then.
+    """Tracks how long this replica is guaranteed to be the leader.
 
-    Servers that know fences refuse what arrives after the term, too: what was on its way when
-    this process was paused, say.
+    Each renewal advances `surely_until_s`, counted from before the renewal was sent. Candidates
+    wait longer than that after they observe the renewal, so no other replica leads before then.
+
+    Servers that support fencing also reject requests that arrive after the term, such as a request
+    that was in flight while this process was paused.
     """
 
     def __init__(self, clock: Clock, fence: Fence | None, surely_until_s: float) -> None:
@@ -29,7 +31,7 @@ class Term:
         self.header = "" if fence is None else str(fence)
 
     def is_of(self, lease: Mapping[str, Any]) -> bool:
-        """Whether the term goes on by this Lease."""
+        """Whether this Lease belongs to the term."""
         return self._fence is not None and Fence.of(lease) == self._fence
 
     @property
@@ -40,6 +42,6 @@ class Term:
         self.surely_until_s = -math.inf
 
     def check(self) -> None:
-        """Raises TermOver."""
+        """Raise TermOver if the term has expired."""
         if self.is_over:
-            raise TermOver("the lease was not renewed in time: somebody else may lead")
+            raise TermOver("the lease was not renewed in time: another replica may be the leader")

@@ -1,4 +1,4 @@
-"""Timeouts that follow the clock seam instead of the event loop's own clock."""
+"""Timeouts that use the clock seam instead of the event loop's clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from actors.seams import Clock
 
 @contextlib.asynccontextmanager
 async def timeout(clock: Clock, delay_s: float) -> AsyncIterator[None]:
-    """Cancel the body after `delay_s` of `clock`. Raises `TimeoutError` then."""
+    """Cancel the body and raise `TimeoutError` after `delay_s` on `clock`."""
     async with asyncio.timeout(None) as scope:
         timer = clock.call_later(delay_s, scope.reschedule, 0.0)
         try:
@@ -22,8 +22,10 @@ async def timeout(clock: Clock, delay_s: float) -> AsyncIterator[None]:
 
 
 class IdleTimeout:
-    """Cancels the body once `touch` was not called for `idle_s` of `clock`, and raises
-    `TimeoutError` then. A touch costs a look at the clock, no timer."""
+    """Cancels the body and raises `TimeoutError` if `touch` is not called for `idle_s`.
+
+    `touch` only reads the clock and does not create a timer.
+    """
 
     def __init__(self, clock: Clock, idle_s: float) -> None:
         self._clock = clock

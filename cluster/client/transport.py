@@ -1,4 +1,4 @@
-"""Requests to whichever of several equal servers answers: timeouts, failover, streams."""
+"""Sends requests to one of several equivalent servers, with timeouts, failover and streams."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from cluster.client.timeouts import timeout
 T = TypeVar("T", "Response", "Stream")
 
 SILENT_S = 5.0
-"""Try a read at another server after this time without an answer."""
+"""Retry a read on another server after this long without a response."""
 ONLY_SERVER_CONNECT_S = 10.0
-"""How long a connection to the only server may take: a busy machine is slow with TLS."""
+"""Connection timeout when there is only one server. TLS is slow on a busy host."""
 PROBE = "/livez"
 PROBE_S = 2.0
 NOT_CARRIED_OUT = 408
-"""The server closes the connection without having handled the request (RFC 9110, 15.5.9)."""
+"""The server closed the connection without processing the request (RFC 9110, 15.5.9)."""
 
 
 @dataclass(frozen=True)
 class Response:
-    """A whole answer; header names are in lower case."""
+    """A complete response. Header names are in lower case."""
 
     status: int
     headers: dict[str, str]
@@ -40,22 +40,22 @@ class Response:
 
 @dataclass(frozen=True)
 class Request:
-    """One HTTP request; `target` is path and query."""
+    """An HTTP request. `target` is the path and query."""
 
     method: str
     target: str
     headers: Mapping[str, str]
     body: bytes = b""
     term: Term | None = None
-    """Send it only within this term of leadership."""
+    """If set, the request is sent only during this leadership term."""
 
     @property
     def idempotent(self) -> bool:
-        """Whether repeating it is harmless. A repeated PUT may conflict with itself."""
+        """Whether a retry is safe. PUT is excluded because it may conflict with itself."""
         return self.method in ("GET", "HEAD", "OPTIONS")
 
     def encode(self, server: Server) -> bytes:
-        """The bytes of HTTP/1.1. Raises ValueError for line breaks in the head."""
+        """Encode the request as HTTP/1.1. Raises ValueError for line breaks in the headers."""
         lines = [f"{self.method} {self.target} HTTP/1.1", f"Host: {server.place}"]
         lines += [f"{name}: {value}" for name, value in self.headers.items()]
         if self.body or self.method not in ("GET", "HEAD"):
@@ -66,7 +66,7 @@ class Request:
 
 
 class Stream:
-    """An answer that is read piece by piece. Close it when done, whatever happened."""
+    """A response whose body is read incrementally. Always close it when done."""
 
     def __init__(
         self, status: int, headers: dict[str, str], connection: Connection, pool: Pool
@@ -77,7 +77,7 @@ class Stream:
         self._pool: Pool | None = pool
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Pieces as they arrive. Raises UnknownOutcome if the connection breaks."""
+        """Yield chunks as they arrive. Raises UnknownOutcome if the connection breaks."""
         while True:
             try:
                 data = await self._connection.chunk()
@@ -88,7 +88,7 @@ class Stream:
             yield data
 
     async def read(self) -> bytes:
-        """All that remains."""
+        """Read the rest of the body."""
         return b"".join([data async for data in self.chunks()])
 
     def close(self) -> None:
@@ -98,9 +98,10 @@ class Stream:
 
 
 class _Endpoint:
-    """One server: streams have slots of their own, so that they cannot starve requests.
+    """The connection pools of one server.
 
-    A watch goes on with the connection of the list before it: TLS takes time on both sides.
+    Streams have their own pool so that they cannot starve requests. A watch reuses the connection
+    of the preceding list, which saves a TLS handshake.
     """
 
     def __init__(
@@ -119,7 +120,7 @@ class _Endpoint:
 
 
 class Transport:
-    """Keeps to one server while it answers, and moves to the next one when it does not."""
+    """Uses one server while it responds, and fails over to the next one otherwise."""
 
     def __init__(
         self,
@@ -140,7 +141,7 @@ class Transport:
         self._tasks = Tasks(seams.clock)
 
     async def request(self, request: Request, timeout_s: float) -> Response:
-        """The whole answer. Raises Unreachable (not sent) or UnknownOutcome (sent)."""
+        """Return the complete response. Raises Unreachable (not sent) or UnknownOutcome (sent)."""
 
         async def attempt(endpoint: _Endpoint, head_s: float) -> Response:
             stream = await self._exchange(endpoint, endpoint.requests, request, head_s)
@@ -148,14 +149,14 @@ class Transport:
                 async with timeout(self._seams.clock, timeout_s):
                     return Response(stream.status, stream.headers, await stream.read())
             except TimeoutError as error:
-                raise UnknownOutcome(f"no whole answer in {timeout_s} s") from error
+                raise UnknownOutcome(f"no complete response within {timeout_s} s") from error
             finally:
                 stream.close()
 
         return await self._with_failover(attempt, request.idempotent, timeout_s)
 
     async def stream(self, request: Request, timeout_s: float) -> Stream:
-        """The answer's head within `timeout_s`; its body without a limit of time."""
+        """Open a stream. `timeout_s` applies to the response headers, not to the body."""
 
         async def attempt(endpoint: _Endpoint, head_s: float) -> Stream:
             return await self._exchange(endpoint, endpoint.streams, request, head_s)
@@ -163,7 +164,7 @@ class Transport:
         return await self._with_failover(attempt, request.idempotent, timeout_s)
 
     def reconnect(self) -> None:
-        """Use new connections: requests end on theirs, streams are broken off."""
+        """Switch to new connections. Requests in progress finish, and streams are closed."""
         for endpoint in self._endpoints:
             endpoint.requests.retire()
             endpoint.streams.drop()
@@ -179,7 +180,9 @@ class Transport:
         idempotent: bool,
         timeout_s: float,
     ) -> T:
-        """Twice with a single server, since a kept connection may have gone stale unnoticed."""
+        """Try each server once. A single server is tried twice, as a pooled connection may be
+        stale.
+        """
         failure: Exception = Closed("the client is closed")
         refusal: T | None = None
         attempts = max(2, len(self._endpoints))
@@ -204,7 +207,8 @@ class Transport:
                     raise
                 failure = error
             finally:
-                # Also on cancellation: who gives up on a silent server should not meet it again.
+                # This also runs on cancellation, so that the caller's next request avoids an
+                # unresponsive server.
                 if not answered and self._current == position:
                     self._current = (position + 1) % len(self._endpoints)
         if refusal is not None:
@@ -241,7 +245,7 @@ class Transport:
                 self._suspect(endpoint)
             if isinstance(error, TimeoutError | ConnectionLost):
                 kind = UnknownOutcome if sent else Unreachable
-                reason = str(error) or f"no answer in {timeout_s} s"
+                reason = str(error) or f"no response within {timeout_s} s"
                 raise kind(f"{pool.server.url}: {reason}") from error
             raise
 
@@ -252,7 +256,7 @@ class Transport:
     # ---- servers that have gone silent
 
     def _suspect(self, endpoint: _Endpoint) -> None:
-        """A frozen server ends nothing: who follows it would wait for long."""
+        """Probe a server that may be frozen, because its watches would otherwise hang."""
         if endpoint.probing is None and len(self._endpoints) > 1 and not self._closed:
             endpoint.probing = self._tasks.run("server probe", self._probe(endpoint))
 
@@ -273,5 +277,5 @@ def _discard(answer: Response | Stream | None) -> None:
 
 
 def _elsewhere(answer: Response | Stream) -> bool:
-    """Whether another server may do better: this one has done nothing and asks to come again."""
+    """Whether the server did not execute the request and another server should be tried."""
     return answer.status == 503 and "retry-after" in answer.headers

@@ -1,4 +1,4 @@
-"""Workers that reconcile the keys of a queue, and repeat a key after errors or when asked to."""
+"""Workers that reconcile the keys of a queue, and requeue them on errors or on request."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ log = logging.getLogger(__name__)
 
 Reconcile = Callable[[str], Awaitable[float | None]]
 QUIET_TRIES = 5
-"""Log this many failures of a key in a row at DEBUG, further ones as warnings."""
+"""Log this many consecutive failures of a key at DEBUG level, and later ones as warnings."""
 
 
 @dataclass
 class Counts:
-    """How often keys were reconciled; how often with an error, or to be called again."""
+    """The numbers of reconciliations, failures and requeues."""
 
     reconciled: int = 0
     failed: int = 0
@@ -29,9 +29,11 @@ class Counts:
 
 
 class Workers:
-    """At most `count` keys are worked on at once. `reconcile` returns in how many seconds to look
-    at the key again, if nothing happens before; None: never. `refill` adds all keys, after a full
-    queue has refused some."""
+    """Reconciles at most `count` keys concurrently.
+
+    `reconcile` returns the delay in seconds after which to requeue the key, or None. `refill` adds
+    all keys again after the queue has overflowed.
+    """
 
     def __init__(
         self,
@@ -49,7 +51,7 @@ class Workers:
         self._tasks = Tasks(queue.clock)
 
     def start(self) -> None:
-        """`run` until `stop`."""
+        """Run the workers in the background until `stop`."""
         self._tasks.keep("workers", self.run, self._name)
 
     async def stop(self) -> None:
@@ -57,7 +59,7 @@ class Workers:
         await self._tasks.stop()
 
     async def run(self) -> None:
-        """Until the queue is closed."""
+        """Run the workers until the queue is closed."""
         async with asyncio.TaskGroup() as group:
             for number in range(self._count):
                 group.create_task(self._work(), name=f"{self._name} {number}")
@@ -65,7 +67,8 @@ class Workers:
     async def _work(self) -> None:
         queue, task = self._queue, asyncio.current_task()
         assert task is not None
-        while not task.cancelling():  # an error in a `finally` of `reconcile` hides a cancellation
+        # An error in a `finally` of `reconcile` can hide a cancellation.
+        while not task.cancelling():
             try:
                 key = await queue.get()
             except QueueClosed:
@@ -93,7 +96,7 @@ class Workers:
             self._queue.add_after(key, after_s)
 
     def _log(self, key: str, error: Exception) -> None:
-        """Refusals and broken links are usual and retried; anything else is a defect of ours."""
+        """Log a failure. API and transport errors are routine; any other exception is a bug."""
         if isinstance(error, ApiError | ClientError):
             quiet = self._queue.requeues(key) < QUIET_TRIES
             level = logging.DEBUG if quiet else logging.WARNING

@@ -1,4 +1,4 @@
-"""A queue of keys: each waits once, is worked on by one worker at a time, and can back off."""
+"""A deduplicating work queue with back-off. Only one worker processes a key at a time."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from cluster.client.queue_metrics import QueueMetrics
 
 
 class QueueClosed(Exception):
-    """The queue was shut down: the worker should end."""
+    """The queue was shut down and the worker should exit."""
 
 
 class WorkQueue:
-    """As client-go's rate-limiting queue, but bounded.
+    """A bounded version of client-go's rate-limiting queue.
 
-    A key added while it is being worked on waits until `done`. When `limit` keys are held,
-    further ones are refused and `overflowed` is set: the owner adds all keys again later.
+    A key that is added while it is being processed waits until `done`. When the queue holds `limit`
+    keys, it drops new keys and sets `overflowed`, and the owner must add all keys again later.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class WorkQueue:
             self._push(key)
 
     def add_after(self, key: str, delay_s: float) -> None:
-        """Add later; of several delays for one key the earliest counts."""
+        """Add a key after a delay. If the key is already scheduled, the earlier time applies."""
         if delay_s <= 0:
             self.add(key)
             return
@@ -75,21 +75,21 @@ class WorkQueue:
         self._timers[key] = (due_s, self.clock.call_later(delay_s, self._due, key))
 
     def add_rate_limited(self, key: str) -> None:
-        """Add after a delay that doubles with each call, until `forget`."""
+        """Add a key after a delay that doubles with each call, until `forget`."""
         failures = self._failures.get(key, 0)
         self.metrics.retries += 1
         self._failures[key] = failures + 1
         self.add_after(key, exponential_s(failures + 1, self._first_s, self._max_s))
 
     def forget(self, key: str) -> None:
-        """The key was worked on without an error: its back-off starts afresh."""
+        """Reset the key's back-off after a successful reconciliation."""
         self._failures.pop(key, None)
 
     def requeues(self, key: str) -> int:
         return self._failures.get(key, 0)
 
     async def get(self) -> str:
-        """The next key; call `done` afterwards. Raises QueueClosed."""
+        """Wait for the next key. Call `done` after processing it. Raises QueueClosed."""
         while not self._ready:
             if self._closed:
                 raise QueueClosed
@@ -113,7 +113,7 @@ class WorkQueue:
             self._push(key)
 
     def close(self) -> None:
-        """Drop what waits and end the workers."""
+        """Discard the queued keys and make the workers exit."""
         self._closed = True
         for _, timer in self._timers.values():
             timer.cancel()
@@ -139,7 +139,7 @@ class WorkQueue:
                 return
 
     def _abandon(self, waiter: asyncio.Future[None]) -> None:
-        """A cancelled worker passes its wake-up on."""
+        """Remove a cancelled waiter, or pass its wake-up to the next worker."""
         if waiter in self._waiters:
             self._waiters.remove(waiter)
         elif self._ready:

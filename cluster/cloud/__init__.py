@@ -1,5 +1,5 @@
-"""The cloud-controller-manager: tells the cluster about its cloud, and the cloud about the cluster.
+"""The cloud controller manager, which connects a cluster to its cloud provider.
 
-`interface` says what a cloud offers, `providers` has one module for each cloud, and `controllers`
-work with any of them. Nothing here knows a certain cloud outside of `providers`.
+`interface` defines what a provider offers, `providers` has one module per cloud, and `controllers`
+work with any provider. Only `providers` contains cloud-specific code.
 """

@@ -1,7 +1,7 @@
-"""What a cloud offers: upstream's cloud provider interface, with coroutines.
+"""The cloud provider interface: upstream's, with coroutines.
 
-A provider is one module with a function `provider(context) -> Provider`; see `docs/cloud.md`.
-Nodes and Services are the API's objects, and are only read.
+A provider is a module with a function `provider(context) -> Provider`; see `docs/cloud.md`. The
+Nodes and Services that it receives are API objects and must not be modified.
 """
 
 from __future__ import annotations
@@ -15,17 +15,18 @@ from cluster.controllers.framework import Context, Controller
 
 Object = dict[str, Any]
 Ingress = list[Object]
-"""As `status.loadBalancer.ingress`: each entry has `ip` or `hostname`."""
+"""The value of `status.loadBalancer.ingress`. Each entry has `ip` or `hostname`."""
 
 
 class CloudError(ClientError):
-    """The cloud refused, or could not be reached. The text is for the object's events.
+    """The cloud rejected a call or is unreachable. The message becomes an event.
 
-    Controllers try again after it, as after any server's error."""
+    Controllers retry after this error.
+    """
 
 
 class RetryLater(CloudError):
-    """What was asked for is under way: ask again after this time, without back-off."""
+    """The operation is in progress. Retry after the given time, without back-off."""
 
     def __init__(self, message: str, after_s: float) -> None:
         super().__init__(message)
@@ -33,71 +34,71 @@ class RetryLater(CloudError):
 
 
 class ImplementedElsewhere(CloudError):
-    """Another controller makes this load balancer: ours leaves the Service's status alone."""
+    """Another controller manages this load balancer, so the Service's status is left unchanged."""
 
 
 @dataclass(frozen=True)
 class InstanceMetadata:
-    """What a Node is told of its instance; empty fields leave the Node as it is."""
+    """The metadata of a node's instance. Empty fields leave the Node unchanged."""
 
     provider_id: str
-    """`NAME://ID`, for `spec.providerID`, which never changes."""
+    """The value for the immutable `spec.providerID`: `NAME://ID`."""
     addresses: Sequence[Object] = ()
-    """As `status.addresses`."""
+    """The value for `status.addresses`."""
     instance_type: str = ""
     zone: str = ""
     region: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
-    """More labels; those of Kubernetes' own domains are not for a cloud to set."""
+    """Additional labels. A provider cannot set labels in the Kubernetes domains."""
 
 
 class Instances(Protocol):
-    """The machines under the nodes. A Node has `spec.providerID` once it is initialised."""
+    """The instances that nodes run on. An initialized Node has `spec.providerID`."""
 
     async def exists(self, node: Object) -> bool:
-        """False has the Node deleted. An instance that is shut down exists."""
+        """Whether the instance exists, even if shut down. If not, the Node is deleted."""
         ...
 
     async def is_shut_down(self, node: Object) -> bool: ...
 
     async def metadata(self, node: Object) -> InstanceMetadata | None:
-        """None: it is not known yet, and the Node stays as it is until it changes."""
+        """Return the instance's metadata, or None to leave the Node alone until it changes."""
         ...
 
 
 class LoadBalancers(Protocol):
     async def get(self, service: Object) -> Ingress | None:
-        """Its addresses; None if there is none."""
+        """Return the addresses of a Service's load balancer, or None if it has none."""
         ...
 
     async def ensure(self, service: Object, nodes: Sequence[Object]) -> Ingress:
-        """Make it, or bring it up to date; its addresses. May raise RetryLater."""
+        """Create or update the load balancer and return its addresses. May raise RetryLater."""
         ...
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Other nodes stand behind it now. RetryLater has `ensure` called instead."""
+        """Update the backend nodes. Raise RetryLater to have `ensure` called instead."""
         ...
 
     async def ensure_deleted(self, service: Object) -> None:
-        """With everything that belongs to it, also where `get` finds none."""
+        """Delete the load balancer and all its resources, even if `get` finds none."""
         ...
 
 
 @dataclass(frozen=True)
 class Route:
-    """Packets to `cidr` go to the instance of the node."""
+    """A route that sends packets for `cidr` to a node's instance."""
 
     cidr: str
     node: str
     name: str = ""
-    """The cloud's own."""
+    """The cloud's name for the route."""
     is_blackhole: bool = False
-    """Its instance is gone."""
+    """Whether the route's instance is gone."""
 
 
 class Routes(Protocol):
     async def list(self) -> Sequence[Route]:
-        """Those that were made for this cluster."""
+        """Return the routes that were created for this cluster."""
         ...
 
     async def create(self, route: Route) -> None: ...
@@ -107,18 +108,18 @@ class Routes(Protocol):
 
 @dataclass(frozen=True)
 class Provider:
-    """A cloud. What it does not offer is None, and its controllers do not run."""
+    """A cloud provider. Unsupported features are None, and their controllers do not run."""
 
     name: str
     instances: Instances | None = None
     load_balancers: LoadBalancers | None = None
     routes: Routes | None = None
     controllers: Sequence[type[Controller]] = ()
-    """More of them, that only this cloud needs."""
+    """Additional controllers that only this provider needs."""
 
 
 @dataclass(frozen=True)
 class CloudContext(Context):
-    """What the cloud's controllers share."""
+    """The state that the cloud controllers share."""
 
     cloud: Provider = field(kw_only=True)

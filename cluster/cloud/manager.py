@@ -1,4 +1,4 @@
-"""The cloud-controller-manager: one of several replicas leads and speaks to the cloud."""
+"""The cloud controller manager. The elected leader among its replicas calls the cloud."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cluster.controllers.program import Manager
 
 
 class CloudControllerManager(Manager):
-    """Its config is `CloudControllerManagerSettings`."""
+    """Runs the cloud controllers. Its config is `CloudControllerManagerSettings`."""
 
     def __init__(self) -> None:
         super().__init__("cloud-controller-manager", ())
@@ -30,7 +30,7 @@ class CloudControllerManager(Manager):
         await super().start(seams, vars(read(CloudControllerManagerSettings, config)))
 
     async def work(self, context: Context, kinds: Sequence[type[Controller]]) -> None:
-        """A cloud that fails is tried again, and does not end what runs beside."""
+        """Run the provider, and restart it after failures without affecting other components."""
         await self._tasks.keep("cloud provider", partial(self._serve, context, kinds))
 
     async def _serve(self, context: Context, kinds: Sequence[type[Controller]]) -> None:
@@ -38,14 +38,14 @@ class CloudControllerManager(Manager):
         await super().work(CloudContext(**vars(context), cloud=cloud), [*kinds, *wanted(cloud)])
 
     async def health(self) -> Health:
-        """Its facts have a name of their own: it shares an actor with another elected component."""
+        """Report health under the key `cloud`, as another elected component shares the actor."""
         health = await super().health()
         detail = "" if health.ready else health.detail
         return dataclasses.replace(health, detail=detail, facts={"cloud": health.facts})
 
 
 def wanted(cloud: Provider) -> list[type[Controller]]:
-    """The controllers for what this cloud offers."""
+    """Return the controllers for the features that this provider supports."""
     found: list[type[Controller]] = [*cloud.controllers, CloudNodeController]
     if cloud.instances is not None:
         found.append(CloudNodeLifecycleController)

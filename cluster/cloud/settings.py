@@ -1,4 +1,4 @@
-"""Settings of a cloud-controller-manager. Its providers read them from `context.config`."""
+"""The settings of a cloud controller manager. Providers read them from `context.config`."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from cluster.client.elected import ElectedSettings
 @dataclass(frozen=True, kw_only=True)
 class CloudControllerManagerSettings(ElectedSettings):
     cloud_provider: str
-    """`local`, `ray`, `aws`, or a module of yours."""
+    """`local`, `ray`, `aws`, or the name of your own module."""
     cloud_config: Mapping[str, Any] = field(default_factory=dict)
-    """What the provider's own file says: see [cloud](cloud.md)."""
+    """The contents of the provider's config file. See [cloud](cloud.md)."""
     cluster_name: str = ""
-    """Marks what the cluster owns in the cloud."""
+    """Used to tag the cloud resources that the cluster owns."""
     cluster_cidrs: Sequence[str] = ()
-    """Networks of the nodes' pods: routes elsewhere are not the cluster's to delete."""
+    """The pod CIDRs. Routes to other destinations are never deleted."""
     use_service_account_credentials: bool = False
-    """Whether each controller acts as a service account of its own."""
+    """Whether each controller acts as its own service account."""
     machines: Mapping[str, Any] = field(default_factory=dict)
-    """The machine of each node, by the node's name."""
+    """The host of each node, by node name."""
     load_balancer_pool: str = ""
-    """Addresses for load balancers, as `--load-balancer-pool` takes them."""
+    """The addresses for load balancers, in the format of `--load-balancer-pool`."""
     free_services: str = ""
-    """Addresses of the Services' range that `local` gives to load balancers without a pool."""
+    """The part of the Service CIDR that `local` uses for load balancers without a pool."""
     doorway: str = ""
-    """First half of the addresses by which the machine itself reaches load balancers of `local`."""
+    """The first two octets of the addresses at which the host reaches `local` load balancers."""
     growth: Mapping[str, Any] | None = None
-    """For `ray`: what it takes to add nodes, as `cluster.compose` writes it."""
+    """For `ray`: the data needed to add nodes, as written by `cluster.compose`."""

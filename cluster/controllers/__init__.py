@@ -1,5 +1,5 @@
-"""The controllers, in folders by concept, on one framework.
+"""The controllers, grouped by topic, and their common framework.
 
-`framework` runs a controller, `manager` the built-in ones, `program` those of users. Here stands
-what controllers of several folders share.
+`framework` runs a controller, `manager` runs the built-in controllers, and `program` runs users'
+controllers. The other modules here hold code that several groups share.
 """

@@ -1,7 +1,7 @@
-"""Clients for controllers: each acts as its own service account of kube-system.
+"""API clients that let each controller act as its own service account in kube-system.
 
-As upstream's --use-service-account-credentials: the manager's own identity only follows objects
-and asks for these tokens.
+This matches upstream's --use-service-account-credentials. The manager's own identity is used only
+for watches and token requests.
 """
 
 from __future__ import annotations
@@ -25,29 +25,26 @@ TOKEN_S = 3600
 RENEW_S = 0.8 * TOKEN_S
 RETRY_S = (0.1, 5.0)
 REQUESTS_AT_ONCE = 128
-"""Of all controllers together: enough that one whose requests hang does not hold up the others."""
+"""The limit for all controllers together, high enough that one stuck controller blocks no other."""
 
 
 class Accounts:
-    """One client per account, over shared connections. `run` keeps their tokens fresh.
-
-    Close it at the end.
-    """
+    """One client per account, sharing connections. `run` renews the tokens. Close it when done."""
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client, self._seams = client, seams
         self._clients: dict[str, Client] = {}
 
     async def open(self, names: Iterable[str]) -> None:
-        """Clients for all these accounts; goes on trying until there are."""
+        """Create clients for these accounts, retrying until their tokens are issued."""
         await asyncio.gather(*(self._open(name) for name in set(names)))
 
     def client(self, name: str) -> Client:
-        """Of an account that was opened."""
+        """Return the client of an account that was opened."""
         return self._clients[name]
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Renew the tokens periodically until cancelled."""
         while True:
             await self._seams.clock.sleep(RENEW_S)
             await asyncio.gather(*(self._renew(name) for name in self._clients))
@@ -77,7 +74,7 @@ class Accounts:
             try:
                 return await self._request(name)
             except (ApiError, ClientError) as error:
-                log.warning("no token for the controllers' account %s yet: %s", name, error)
+                log.warning("failed to get a token for the account %s, will retry: %s", name, error)
             await self._seams.clock.sleep(backoff.next_s())
 
     async def _request(self, name: str) -> str:

@@ -1,4 +1,4 @@
-"""What an API server serves, asked from the server itself: custom and aggregated resources too."""
+"""A discovery client, which also finds custom and aggregated resources."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ UNABLE = "unable to retrieve the complete list of server APIs"
 
 @dataclass(frozen=True)
 class Served:
-    """Every resource in every version, those of a group's preferred version first.
+    """All resources in all versions, with each group's preferred version first.
 
-    `failed`: versions of which nothing is known now, for the server behind them does not answer.
+    `failed` holds the errors of the group versions whose aggregated server does not respond.
     """
 
     resources: tuple[Resource, ...]
@@ -36,7 +36,7 @@ class Served:
 
     @property
     def problem(self) -> str:
-        """What is missing, in client-go's words; "" if nothing is."""
+        """The discovery failures in client-go's wording, or "" if there are none."""
         if not self.failed:
             return ""
         told = ", ".join(f"{name}: {text}" for name, text in sorted(self.failed.items()))
@@ -44,8 +44,7 @@ class Served:
 
     @property
     def preferred(self) -> list[Resource]:
-        """Each resource once: in the first version that has it, for a group's preferred version
-        need not have them all."""
+        """Each resource in the first version that has it, which may not be the preferred one."""
         found: dict[str, Resource] = {}
         for resource in self.resources:
             found.setdefault(resource.group_resource, resource)
@@ -53,7 +52,7 @@ class Served:
 
 
 async def served(client: Client) -> Served:
-    """Raises ApiError if the server itself does not tell."""
+    """Discover all resources. Raises ApiError if the API server itself fails."""
     core, groups = await asyncio.gather(_get(client, "/api"), _get(client, "/apis"))
     if groups.get("kind") != FORM:
         return await _one_by_one(client, groups)
@@ -71,7 +70,7 @@ async def served(client: Client) -> Served:
 
 
 async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
-    """The resource of a kind; custom and aggregated ones are asked for. 404 if there is none."""
+    """Return the resource of a kind, using discovery if it is not built in. Raises a 404."""
     known = resources.for_kind(api_version, kind)
     if known is not None:
         return known
@@ -83,7 +82,7 @@ async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
 
 
 async def _one_by_one(client: Client, groups: Object) -> Served:
-    """Of servers that know the old form only (before 1.27)."""
+    """Use legacy discovery, for servers older than 1.27."""
     names = ["v1", *(v["groupVersion"] for g in groups["groups"] for v in _versions(g))]
     paths = [f"/apis/{name}" if "/" in name else f"/api/{name}" for name in names]
     answers = await asyncio.gather(*(_get(client, p) for p in paths), return_exceptions=True)
@@ -108,7 +107,7 @@ async def _get(client: Client, path: str) -> Object:
     response = await client.raw("GET", path, headers={"Accept": ACCEPT})
     try:
         body = json_codec.decode(response.body)
-    except BadRequest:  # a server behind this one says so in plain text
+    except BadRequest:  # An aggregated server may respond in plain text.
         body = {}
     if response.status != 200:
         if body.get("kind") == "Status":

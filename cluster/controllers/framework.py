@@ -1,7 +1,7 @@
-"""The framework of controllers: watches give keys, workers reconcile them.
+"""The controller framework: watches produce keys, and workers reconcile them.
 
-A controller states its watches and `reconcile(key)`. It is level-triggered: a key says that
-something may have changed, and everything is decided from the current state.
+A controller defines its watches and `reconcile(key)`. It is level-triggered: a key only signals
+that something may have changed, and every decision is based on the current state.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from cluster.machinery.resources import Resource
 
 @dataclass(frozen=True, init=False)
 class Result:
-    """Reconcile the key again after this time even if nothing changes."""
+    """Requests another reconciliation after this delay, even if nothing changes."""
 
     requeue_after_s: float
 
     def __init__(
         self, requeue_after_s: float | None = None, *, after_s: float | None = None
     ) -> None:
-        """`after_s`: an older name of `requeue_after_s`, which programs of users have."""
+        """`after_s` is the former name of `requeue_after_s`, kept for compatibility."""
         given = after_s if requeue_after_s is None else requeue_after_s
         if given is None:
             raise TypeError("return Result(requeue_after_s=SECONDS), or None if all is done")
@@ -41,7 +41,7 @@ class Result:
 
 @dataclass(frozen=True)
 class Watch:
-    """Changes of `resource` lead to the keys of the old and of the new object."""
+    """Maps each change of `resource` to the keys of the old and the new object."""
 
     resource: str | Resource
     keys: Callable[[Object], Iterable[str]] = lambda obj: (meta.key(obj),)
@@ -49,7 +49,7 @@ class Watch:
 
 @dataclass(frozen=True)
 class Context:
-    """What controllers share while this process leads."""
+    """The state that controllers share while this process is the leader."""
 
     client: Client
     seams: Seams
@@ -58,8 +58,10 @@ class Context:
 
 
 class Controller:
-    """Base of the controllers; `name` is upstream's (without "-controller"), and so is
-    `account`, the service account of kube-system that it may act as.
+    """Base class of controllers.
+
+    `name` is upstream's name without "-controller". `account` is the service account in kube-system
+    that the controller may act as.
     """
 
     name: ClassVar[str]
@@ -73,22 +75,22 @@ class Controller:
         self.informers = context.informers
         self.queue = WorkQueue(context.seams.clock, max_backoff_s=30.0)
         self.metrics = Counts()
-        """Since this process began to lead."""
+        """Counters since this process became the leader."""
         self.events = EventRecorder(context.client, context.seams, f"{self.name}-controller")
 
     def watches(self) -> Sequence[Watch]:
-        """Called once, before anything is reconciled."""
+        """Return the watches. Called once, before the first reconciliation."""
         raise NotImplementedError
 
     async def reconcile(self, key: str) -> Result | None:
-        """Bring the world closer to what `key` asks for. Errors lead to another try."""
+        """Move the actual state of `key` towards its desired state. Errors cause a retry."""
         raise NotImplementedError
 
     async def background(self) -> None:
-        """Work beside the queue, after the informers have synced."""
+        """Do work outside the queue. Starts after the informers have synced."""
 
     def lines(self) -> Iterator[str]:
-        """Prometheus text about its queue and its work."""
+        """Yield the queue and reconciliation metrics as Prometheus text."""
         yield from self.queue.metrics.lines(self.name, len(self.queue))
         label = f'controller="{self.name}"'
         yield f"controller_reconcile_total{{{label}}} {self.metrics.reconciled}"
@@ -139,7 +141,7 @@ class Runner:
         return None if result is None else result.requeue_after_s
 
     def _refill(self) -> None:
-        """Keys that a full queue refused are found again by looking at every object."""
+        """Enqueue the keys of all objects, to recover those that a full queue dropped."""
         for watch in self._watches:
             for obj in self._controller.informers.of(watch.resource).list():
                 for key in watch.keys(obj):

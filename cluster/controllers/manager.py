@@ -1,4 +1,4 @@
-"""The controller manager: one of several replicas leads and runs the controllers."""
+"""The controller manager. The elected leader among its replicas runs the controllers."""
 
 from __future__ import annotations
 
@@ -130,11 +130,14 @@ CONTROLLERS: tuple[type[Controller], ...] = (
 
 
 CSI = (CsiAttacher, CsiCapacity, CsiModifier, CsiProvisioner, CsiResizer, CsiSnapshotter)
-"""These need the folder with the drivers' sockets."""
+"""The controllers that need the directory with the CSI drivers' sockets."""
 
 
 def chosen(names: Iterable[str]) -> list[type[Controller]]:
-    """As `--controllers`: "*" is all, "-NAME" leaves one out. Raises ValueError for others."""
+    """Select controllers like `--controllers`: "*" is all, and "-NAME" disables one.
+
+    Raises ValueError for unknown names.
+    """
     wanted = set(names)
     known = {kind.name for kind in CONTROLLERS}
     if unknown := {name.removeprefix("-") for name in wanted} - known - {"*"}:
@@ -147,7 +150,7 @@ def chosen(names: Iterable[str]) -> list[type[Controller]]:
 
 
 class ControllerManager(Manager):
-    """Runs the chosen controllers, except those whose settings are missing."""
+    """Runs the selected controllers, except those whose settings are missing."""
 
     lease_name = "kube-controller-manager"
 
@@ -174,7 +177,7 @@ class ControllerManager(Manager):
 
 
 def _lacking_settings(settings: ControllerManagerSettings) -> set[type[Controller]]:
-    """The controllers whose settings are missing."""
+    """Return the controllers whose settings are missing."""
     needed: tuple[tuple[object, tuple[type[Controller], ...]], ...] = (
         (settings.root_ca, (RootCaPublisher,)),
         (settings.signing, (CertificateSigner,)),

@@ -1,4 +1,4 @@
-"""Whether a namespace still takes new objects, by the cache and by the API server's answer."""
+"""Checks whether a namespace still accepts new objects."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from cluster.machinery.status import ApiError
 
 
 def is_active(namespace: dict[str, Any] | None) -> bool:
-    """It is there, and not on its way out."""
+    """Whether the namespace exists and is not terminating."""
     return namespace is not None and not namespace["metadata"].get("deletionTimestamp")
 
 
 def is_ending(error: ApiError) -> bool:
-    """The namespace is being deleted, or gone: nothing more is to be made in it."""
+    """Whether an error says that the namespace is terminating or gone."""
     return "being terminated" in error.message or error.code == 404

@@ -1,4 +1,4 @@
-"""Facts about pods that several controllers need. Pure."""
+"""Pod predicates and orderings that several controllers share. Pure."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def is_terminated(pod: Object) -> bool:
 
 
 def is_active(pod: Object) -> bool:
-    """Neither finished nor being deleted."""
+    """Whether a pod is neither finished nor being deleted."""
     return not is_terminated(pod) and not is_deleting(pod)
 
 
 def is_terminating(pod: Object) -> bool:
-    """Being deleted, and not finished yet."""
+    """Whether a pod is being deleted and has not finished yet."""
     return is_deleting(pod) and not is_terminated(pod)
 
 
@@ -39,14 +39,14 @@ def is_ready(pod: Object) -> bool:
 
 
 def ready_since_s(pod: Object) -> float:
-    """When it became ready (seconds since the epoch); 0 if that is not known."""
+    """Return the Unix time at which a pod became ready, or 0 if that is unknown."""
     condition = meta.condition(pod, "Ready") or {}
     since = condition.get("lastTransitionTime")
     return meta.parse_time(since) if since and condition.get("status") == "True" else 0.0
 
 
 def is_available(pod: Object, min_ready_s: float, now_s: float) -> bool:
-    """Ready for at least `min_ready_s`."""
+    """Whether a pod has been ready for at least `min_ready_s`."""
     if not is_ready(pod):
         return False
     since_s = ready_since_s(pod)
@@ -54,12 +54,12 @@ def is_available(pod: Object, min_ready_s: float, now_s: float) -> bool:
 
 
 def min_ready_s(owner: Object) -> float:
-    """For how long its pods have to be ready to be available."""
+    """Return the owner's minReadySeconds."""
     return float(owner["spec"].get("minReadySeconds") or 0)
 
 
 def available_in_s(pod: Object, min_ready_s: float, now_s: float) -> float | None:
-    """How long until a ready pod becomes available; None if it is, or is not ready."""
+    """Return the time until a ready pod is available, or None if it is available or unready."""
     if not is_ready(pod) or is_available(pod, min_ready_s, now_s):
         return None
     return max(0.0, ready_since_s(pod) + min_ready_s - now_s)
@@ -78,11 +78,11 @@ def to_delete(
     candidates: Sequence[Object], related: Sequence[Object], count: int, now_s: float,
     min_ready_s: float = 0.0,
 ) -> list[Object]:  # fmt: skip
-    """The `count` pods whose loss costs least, as upstream's getPodsToDelete.
+    """Choose `count` pods to delete on scale-down, like upstream's getPodsToDelete.
 
-    `related` are the active pods of all ReplicaSets of the same owner: where many of them share
-    a node, one of those goes first. `min_ready_s`: what is not available yet goes before what is,
-    as Deployments count on when they give up the surplus of old pods. Upstream does not look.
+    `related` holds the active pods of all ReplicaSets with the same owner; pods on nodes with many
+    of them are deleted first. Unlike upstream, unavailable pods are deleted before available ones,
+    which Deployments rely on when they remove surplus old pods.
     """
     crowd: dict[str, int] = {}
     for pod in related:
@@ -93,8 +93,11 @@ def to_delete(
 def _cost(
     pod: Object, crowd: Mapping[str, int], now_s: float, min_ready_s: float
 ) -> tuple[Any, ...]:
-    """Sorted ascending: unassigned, pending, not ready, not available, cheap, crowded, young,
-    restarted."""
+    """Return the deletion sort key.
+
+    The order is: unassigned, pending, unready, unavailable, low deletion cost, on a crowded node,
+    young, often restarted.
+    """
     ready_s = ready_since_s(pod)
     created_s = meta.parse_time(pod["metadata"]["creationTimestamp"])
     return (
@@ -112,12 +115,12 @@ def _cost(
 
 
 def deletion_cost(pod: Object) -> int:
-    """The annotation's value; 0 where it is missing or malformed (the API refuses those)."""
+    """Return the pod-deletion-cost annotation, or 0 if it is missing or malformed."""
     text = str((pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0"))
     return int(text) if text.lstrip("+-").isdigit() else 0
 
 
 def _age_rank(since_s: float, now_s: float) -> float:
-    """Ages that differ by less than a factor of two are equal, so that age alone evens out."""
+    """Rank an age logarithmically, so that similar ages tie and other criteria decide."""
     age_s = now_s - since_s
     return math.floor(math.log2(age_s)) if since_s and age_s >= 1 else -1.0

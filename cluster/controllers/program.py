@@ -1,6 +1,6 @@
-"""Runs your own controllers as a program, with a leader among its replicas.
+"""Runs your own controllers as a program with leader election.
 
-Users import it as `raykube.controllers`, and older programs by this path: see docs/controllers.md.
+Import it as `raykube.controllers`. This path also keeps working. See docs/controllers.md.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ __all__ = [
 
 
 async def run_controllers(controllers: Iterable[Controller]) -> None:
-    """Until cancelled. An error that a controller met is retried; a defect of one ends all."""
+    """Run controllers until cancelled. Reconcile errors are retried; a crash stops them all."""
     async with asyncio.TaskGroup() as group:
         for controller in controllers:
             group.create_task(Runner(controller).run(), name=controller.name)
 
 
 class Manager(Elected):
-    """Replicas of the same name elect one that works.
+    """Runs controllers on the elected leader among the replicas with the same name.
 
-    Config: `Elected`'s, `use_service_account_credentials` (whether each controller acts as its own
-    account), and what the controllers read from `context.config`.
+    The config holds the settings of `Elected`, `use_service_account_credentials` (whether each
+    controller acts as its own account), and whatever the controllers read from `context.config`.
     """
 
     def __init__(self, name: str, kinds: Sequence[type[Controller]]) -> None:
@@ -69,7 +69,7 @@ class Manager(Elected):
             yield from controller.lines()
 
     async def lead(self, client: Client) -> None:
-        """With informers of its own term: a new leader must not decide on an old view."""
+        """Run with new informers, so that a new leader never acts on a stale cache."""
         informers = Informers(client)
         try:
             await self.work(Context(client, self._seams, informers, self._config), self._kinds)
@@ -78,7 +78,7 @@ class Manager(Elected):
             await informers.stop()
 
     async def work(self, context: Context, kinds: Sequence[type[Controller]]) -> None:
-        """Run controllers of these kinds, until cancelled."""
+        """Run controllers of these classes until cancelled."""
         accounts = Accounts(context.client, context.seams)
         own = {
             kind: kind.account
@@ -99,7 +99,7 @@ class Manager(Elected):
 
 
 Program = Manager
-"""Its older name, which programs of users have."""
+"""The former name of `Manager`, kept for compatibility."""
 
 
 def _acting(context: Context, accounts: Accounts, account: str) -> Context:
@@ -107,9 +107,9 @@ def _acting(context: Context, accounts: Accounts, account: str) -> Context:
 
 
 def main(name: str, *kinds: type[Controller], kubeconfig: str = "", **config: Any) -> None:
-    """Run them until SIGINT or SIGTERM, then hand over to another replica at once.
+    """Run controllers until SIGINT or SIGTERM, then release the lease immediately.
 
-    `kubeconfig`: a file; by default $KUBECONFIG, then ~/.kube/config.
+    `kubeconfig` is a file path. The default is $KUBECONFIG, then ~/.kube/config.
     """
     path = kubeconfig or os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")
     asyncio.run(_run(Manager(name, kinds), {**config, "kubeconfig": path}))

@@ -1,4 +1,4 @@
-"""Deletes an object only if it is still the one that the controller has seen."""
+"""Deletes an object with its UID as a precondition."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.status import ApiError
 
 
 async def remove(client: Client, resource: str, obj: dict[str, Any]) -> None:
-    """Delete the object, unless it is gone already. Raises ApiError (409: another has its name)."""
+    """Delete an object unless it is already gone. Raises a 409 if its name was reused."""
     metadata = obj["metadata"]
     try:
         await client.delete(resource, metadata["name"], meta.namespace(obj), uid=metadata["uid"])

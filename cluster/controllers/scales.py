@@ -1,4 +1,4 @@
-"""The scale subresource of any kind that has one, custom kinds too."""
+"""Reads the scale subresource of any kind, including custom resources."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ LIMIT = 1000
 
 
 class Scales:
-    """Remembers the resources of kinds; one that turns out to be wrong is asked for again."""
+    """Reads Scales, and caches the resource of each kind until it proves wrong."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
         self._known: dict[tuple[str, str], Resource] = {}
 
     async def get(self, reference: Object, namespace: str) -> tuple[Resource, Object]:
-        """The resource of what a reference (apiVersion, kind, name) names, and its Scale. Raises
-        ApiError: 404 if there is no such kind, or object, or its kind has no scale."""
+        """Return the resource and the Scale of a reference (apiVersion, kind, name).
+
+        Raises a 404 if the kind or the object does not exist, or the kind has no scale subresource.
+        """
         kind = reference["apiVersion"], reference["kind"]
         resource = self._known.get(kind) or await discovery.of_kind(self._client, *kind)
         target = path(resource, namespace, reference["name"], "scale")

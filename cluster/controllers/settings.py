@@ -1,4 +1,4 @@
-"""Settings of a controller manager. Its controllers read them from `context.config`."""
+"""The settings of a controller manager. Controllers read them from `context.config`."""
 
 from __future__ import annotations
 
@@ -15,36 +15,36 @@ Section = Mapping[str, Any]
 @dataclass(frozen=True, kw_only=True)
 class ControllerManagerSettings(ElectedSettings):
     controllers: Sequence[str] = ("*",)
-    """As upstream's flag: `*` is all, `-NAME` leaves one out."""
+    """The controllers to run, as in upstream's flag: `*` is all, and `-NAME` disables one."""
     group: str = ""
-    """Managers of another group elect among themselves: they run other controllers."""
+    """Each group of managers elects its own leader and can run different controllers."""
     use_service_account_credentials: bool = False
-    """Whether each controller acts as a service account of its own."""
+    """Whether each controller acts as its own service account."""
     root_ca: str = ""
-    """The authority that pods are told, as PEM; that of `client` without it."""
+    """The PEM CA bundle that is published to pods. The default is the CA of `client`."""
     signing: Section | None = None
-    """Files of the authority that signs certificates: `certificate`, `key`."""
+    """The files of the CA that signs certificates: `certificate`, `key`."""
     service_account_key: str = ""
-    """File that signs the tokens in Secrets; there are none without it."""
+    """The key file that signs tokens in Secrets. Without it, no such tokens are issued."""
     legacy_token_period_s: Annotated[float, POSITIVE] = 365 * 86400.0
-    """How long a token in a Secret may be unused before it is invalidated, and then deleted."""
+    """How long a token in a Secret may be unused before it is invalidated and later deleted."""
     node_grace_s: Annotated[float, POSITIVE] = 50.0
-    """How long a node may be silent before it is not ready."""
+    """How long a node may miss heartbeats before it is marked not ready."""
     eviction_toleration_s: float | None = None
-    """Caps how long pods tolerate a dead node."""
+    """The maximum time for which pods tolerate a dead node."""
     gone_node_grace_s: Annotated[float, POSITIVE] = 40.0
-    """How long pods are left alone whose node is not there."""
+    """How long to wait before deleting the pods of a node that no longer exists."""
     finished_pods_kept: Annotated[int, POSITIVE] = 12_500
     """Upstream's `terminated-pod-gc-threshold`."""
     node_ipam: Section | None = None
-    """Networks for nodes' pods: `cluster_cidrs`, `service_cidrs`, `mask_sizes`; off without it."""
+    """Enables pod CIDR allocation: `cluster_cidrs`, `service_cidrs`, `mask_sizes`."""
     csi_folder: str = ""
-    """Where CSI drivers put their sockets; no CSI without it."""
+    """The directory with the sockets of CSI drivers. Without it, CSI is disabled."""
     default_storage_class: bool = False
-    """Whether to make the class `local`."""
+    """Whether to create the default StorageClass `local`."""
     force_detach_s: Annotated[float, POSITIVE] = 360.0
-    """After how long a volume is detached from a node that does not answer."""
+    """How long to wait before force-detaching a volume from an unresponsive node."""
     autoscaling_s: Annotated[float, POSITIVE] = 15.0
-    """How often autoscalers look at metrics."""
+    """The sync period of horizontal pod autoscalers."""
     metrics: Any = None
-    """For tests: stands in for the metrics APIs."""
+    """Replaces the metrics APIs in tests."""

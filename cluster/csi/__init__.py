@@ -1,5 +1,6 @@
-"""CSI v1: the messages (`csi.proto`, written from field numbers) and how drivers are called.
+"""CSI v1: the protobuf messages (`csi.proto`) and the client that calls drivers.
 
-Belongs here: what kubelet and controllers both need to speak to a driver behind a Unix socket.
-Does not: what they ask it, and when. `channel` and `sockets` serve drivers of devices too.
+This package holds what both the kubelet and the controllers need to talk to a driver over a Unix
+socket, but not the logic that decides which calls to make. Device plugins and DRA drivers also use
+`channel` and `sockets`.
 """

@@ -1,4 +1,4 @@
-"""How a volume is to be used, in CSI's words. Pure, but for its messages."""
+"""Builds CSI VolumeCapability messages. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def of(
     options: Iterable[str] = (),
     single_writer: bool = False,
 ) -> Any:
-    """`single_writer`: whether the driver tells one pod from several on a node."""
+    """Build a capability. `single_writer`: the driver supports SINGLE_NODE_SINGLE_WRITER."""
     found = csi_pb2.VolumeCapability()
     if block:
         found.block.SetInParent()
@@ -43,7 +43,7 @@ def _mode(modes: set[str], single_writer: bool) -> Any:
 
 
 def of_volume(volume: Object, single_writer: bool) -> Any:
-    """Of a PersistentVolume."""
+    """Build the capability of a PersistentVolume."""
     spec = volume["spec"]
     return of(
         spec.get("accessModes") or (),

@@ -1,6 +1,6 @@
-"""Calls by gRPC to whoever listens on a Unix socket: drivers of volumes and of devices.
+"""gRPC calls to volume and device drivers over a Unix socket.
 
-Imported only where there is one: gRPC costs each process some twenty megabytes.
+Import this module only when a driver exists: gRPC adds about 20 MB to a process.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _RECONNECT_MS_MAX = 5000
 
 
 class CallFailed(Exception):
-    """It was refused, or not answered. `code` is gRPC's."""
+    """A call was rejected or timed out. `code` is the name of the gRPC status code."""
 
     def __init__(self, method: str, code: str, details: str) -> None:
         super().__init__(f"{method}: rpc error: code = {code} desc = {details}")
@@ -24,19 +24,19 @@ class CallFailed(Exception):
 
     @property
     def number(self) -> int:
-        """The code as the API has it."""
+        """The numeric status code, as the Kubernetes API reports it."""
         return int(grpc.StatusCode[self.code].value[0])
 
 
 class Channel:
-    """To one socket, at which another server may listen later."""
+    """A channel to one socket. It reconnects when the server restarts."""
 
     failure: type[CallFailed] = CallFailed
-    """What its calls raise."""
+    """The exception that failed calls raise."""
 
     def __init__(self, socket: str) -> None:
         options = [
-            ("grpc.default_authority", "localhost"),  # a path is none, say some servers
+            ("grpc.default_authority", "localhost"),  # Some servers reject a path as :authority.
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS_MAX),
         ]
         self._place = sockets.Place(socket)
@@ -47,7 +47,7 @@ class Channel:
         self._place.close()
 
     async def ask(self, path: str, request: Any, kind: Any, timeout_s: float) -> Any:
-        """The answer, of `kind`, from the method at `/SERVICE/METHOD`."""
+        """Call the method `/SERVICE/METHOD` and return its response, of type `kind`."""
         call = self._channel.unary_unary(
             path,
             request_serializer=type(request).SerializeToString,
@@ -59,7 +59,7 @@ class Channel:
             raise self._failed(path, error) from error
 
     async def follow(self, path: str, request: Any, kind: Any) -> AsyncIterator[Any]:
-        """Each answer of a method that goes on answering, until it ends."""
+        """Yield the responses of a server-streaming method until the stream closes."""
         call = self._channel.unary_stream(
             path,
             request_serializer=type(request).SerializeToString,
@@ -75,7 +75,7 @@ class Channel:
         return self.failure(path.rpartition("/")[2], error.code().name, error.details() or "")
 
     async def connections(self) -> AsyncIterator[bool]:
-        """Whether somebody listens there: now, and after each change."""
+        """Yield whether the channel is connected, now and after each state change."""
         while True:
             state = self._channel.get_state(try_to_connect=True)
             yield state is grpc.ChannelConnectivity.READY

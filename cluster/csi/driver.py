@@ -1,4 +1,4 @@
-"""Calls to a CSI driver. Imported only where there is one, as `channel`."""
+"""The client for a CSI driver. Like `channel`, import it only when a driver exists."""
 
 from __future__ import annotations
 
@@ -13,39 +13,39 @@ _IDENTITY = ("GetPluginInfo", "GetPluginCapabilities", "Probe")
 
 
 class CsiError(CallFailed):
-    """A driver refused, or did not answer."""
+    """A driver rejected a call or did not respond."""
 
     @property
     def is_infeasible(self) -> bool:
-        """Whether what was asked for cannot be had, however often it is tried."""
+        """Whether the request can never succeed, so that retrying is pointless."""
         return self.code in ("INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND")
 
 
 class Driver(Channel):
-    """One socket. Calls are named by their requests: `call(pb.NodeStageVolumeRequest(...))`."""
+    """A driver's socket. The request type selects the method: `call(NodeStageVolumeRequest())`."""
 
     failure = CsiError
 
     def __init__(
         self, socket: str, name: str = "", seen: Callable[[str], str] = lambda path: path
     ) -> None:
-        """`seen`: where the driver finds a path of ours; it may be in a pod."""
+        """`seen` translates a host path to the driver's view, because it may run in a pod."""
         super().__init__(socket)
         self.name, self.seen = name, seen
         self._capabilities: dict[str, frozenset[int]] = {}
 
     async def call(self, request: Any, timeout_s: float = CALL_TIMEOUT_S) -> Any:
-        """Raises CsiError."""
+        """Call the method that matches the request's type. Raises CsiError."""
         method = type(request).__name__.removesuffix("Request")
         kind = getattr(csi_pb2, f"{method}Response")
         return await self.ask(f"/csi.v1.{service_of(method)}/{method}", request, kind, timeout_s)
 
     async def node_can(self, capability: int) -> bool:
-        """A value of NodeServiceCapability.RPC.Type; asked once."""
+        """Whether the driver has this NodeServiceCapability.RPC.Type. The result is cached."""
         return capability in await self._rpcs(csi_pb2.NodeGetCapabilitiesRequest())
 
     async def controller_can(self, capability: int) -> bool:
-        """A value of ControllerServiceCapability.RPC.Type; asked once."""
+        """Whether the driver has this ControllerServiceCapability.RPC.Type (cached)."""
         return capability in await self._rpcs(csi_pb2.ControllerGetCapabilitiesRequest())
 
     async def _rpcs(self, request: Any) -> frozenset[int]:

@@ -1,4 +1,4 @@
-"""Serves a CSI driver of our own over a Unix socket: the other side of `driver`."""
+"""Serves one of raykube's own CSI drivers on a Unix socket."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from cluster.csi import csi_pb2, registration_pb2
 from cluster.csi.driver import service_of
 
 Answer = Callable[[Any], Awaitable[Any]]
-"""Of a request; raises Refused."""
+"""Handles one request. Raises Refused."""
 
 
 class Refused(Exception):
-    """`code` is the name of one of gRPC's."""
+    """A rejected request. `code` is the name of a gRPC status code."""
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(text)
@@ -27,8 +27,10 @@ class Refused(Exception):
 async def serve(
     socket: str, answers: Mapping[str, Answer], *, registered_as: str = ""
 ) -> grpc.aio.Server:
-    """`answers` by method (`CreateVolume`). `registered_as`: the driver's name, for a socket in the
-    registry folder of a node."""
+    """Start a server. `answers` maps method names, such as `CreateVolume`, to handlers.
+
+    For a socket in a node's plugin registration directory, `registered_as` is the driver's name.
+    """
     services: dict[str, dict[str, Any]] = defaultdict(dict)
     for method, answer in answers.items():
         kind = getattr(csi_pb2, f"{method}Request")

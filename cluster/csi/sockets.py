@@ -1,11 +1,11 @@
-"""The sockets of drivers in a folder."""
+"""Finds driver sockets in a directory."""
 
 from __future__ import annotations
 
 import os
 
 Socket = tuple[str, int, int]
-"""Its path, and which file that is: a driver that starts again puts another one in its place."""
+"""A socket's path, inode and modification time. A restarted driver creates a new file."""
 
 
 _PATH_SIZE_BYTES_MAX = 107
@@ -22,7 +22,7 @@ def _is_socket(name: str) -> bool:
 
 
 def _file(path: str) -> tuple[int, int] | None:
-    """None: a link whose driver is not there."""
+    """Return a file's inode and modification time, or None for a dangling link."""
     try:
         found = os.stat(path)
     except OSError:
@@ -31,8 +31,11 @@ def _file(path: str) -> tuple[int, int] | None:
 
 
 class Place:
-    """Of a socket to connect to. The kernel takes no more than 107 bytes of a path: a longer one
-    goes by way of its folder, which is held open."""
+    """An address for connecting to a socket.
+
+    The kernel limits socket paths to 107 bytes, so a longer path is reached through an open
+    descriptor of its directory.
+    """
 
     def __init__(self, path: str) -> None:
         self._folder: int | None = None

@@ -1,5 +1,5 @@
-"""Cluster DNS: names of Services and pods, after the Kubernetes DNS-based service discovery.
+"""Cluster DNS, following the Kubernetes DNS-based service discovery specification.
 
-Belongs here: the zone (pure) and the server that answers from it. Does not belong here: search
-domains, which are the client's matter (resolv.conf, written by the kubelet).
+This package holds the zone (pure) and the server. Search domains are handled by clients, through
+the resolv.conf that the kubelet writes.
 """

@@ -1,4 +1,4 @@
-"""DNS messages: from a query to a reply over a zone. Pure; dnslib does the wire format."""
+"""Builds DNS replies from a query and a zone. Pure; dnslib handles the wire format."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _RDATA: dict[str, Callable[[str], Any]] = {
 
 
 def name_of(query: Any) -> str:
-    """The name that is asked for: lower case, without the last dot."""
+    """Return the queried name in lower case, without the trailing dot."""
     return str(query.q.qname).rstrip(".").lower()
 
 
@@ -38,7 +38,7 @@ def type_of(query: Any) -> str:
 
 
 def reply(query: Any, zone: Zone, rotation: int) -> Any | None:
-    """The answer of the zone; None if the name is none of its business."""
+    """Return the zone's reply, or None if the zone is not authoritative for the name."""
     name, type_ = name_of(query), type_of(query)
     if zone.is_mine(name):
         return _reply_with(query, zone, zone.answer(name, type_), rotation)
@@ -77,13 +77,13 @@ def _fitting(type_: str, values: tuple[str, ...]) -> tuple[tuple[str, ...], int]
 
 
 def is_alias_only(message: Any) -> bool:
-    """Whether the answer is a CNAME that was not asked for as such."""
+    """Whether the reply holds only a CNAME although the query was for another type."""
     is_alias = len(message.rr) == 1 and message.rr[0].rtype == dnslib.QTYPE.CNAME
     return is_alias and message.q.qtype != dnslib.QTYPE.CNAME
 
 
 def question(name: str, query: Any) -> Any:
-    """The same question as `query` about another name."""
+    """Build a query for `name` with the same type as `query`."""
     record = dnslib.DNSRecord(dnslib.DNSHeader(rd=1))
     record.add_question(dnslib.DNSQuestion(name, query.q.qtype))
     return record
@@ -99,7 +99,7 @@ def _srv(value: str) -> Any:
 
 
 def _add_targets(message: Any, zone: Zone, values: tuple[str, ...], room_bytes: int) -> None:
-    """The addresses of SRV targets, so that nobody has to ask again."""
+    """Add the addresses of SRV targets as additional records, which saves clients a query."""
     for target in sorted({value.split(" ")[3] for value in values}):
         for type_ in ("A", "AAAA"):
             for address in zone.answer(target.lower(), type_).values:
@@ -125,14 +125,14 @@ def _edns_of(query: Any) -> Any | None:
 
 
 def udp_limit(query: Any) -> int:
-    """How large a datagram the client takes, within ours."""
+    """Return the largest datagram size that both the client and this server accept."""
     option = _edns_of(query)
     asked = int(option.rclass) if option is not None else PLAIN_UDP_SIZE_BYTES_MAX
     return min(UDP_SIZE_BYTES_MAX, max(PLAIN_UDP_SIZE_BYTES_MAX, asked))
 
 
 def pack_for_udp(message: Any, limit: int) -> bytes:
-    """Cut down to an empty truncated reply if it is too large: the client asks again by TCP."""
+    """Encode a reply. If it is too large, send it truncated so that the client uses TCP."""
     data = bytes(message.pack())
     if len(data) <= limit:
         return data

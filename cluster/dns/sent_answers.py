@@ -1,4 +1,4 @@
-"""Answers that were sent, to be sent again: the same question is asked thousands of times."""
+"""A cache of encoded replies, because clients repeat the same query thousands of times."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from cluster.dns.zone import Zone
 QUESTIONS_MAX = 4096
 _HEADER_BYTES, _TYPE_AND_CLASS_BYTES, _ADDRESS_BYTES = 12, 4, 16
 _ADDRESS = b"\xc0\x0c\x00\x01\x00\x01"
-"""How an A record for the name of the question begins."""
+"""The first bytes of an A record for the queried name."""
 
 
 @dataclass
 class _Sent:
-    """`answer` without its number; its addresses are from `start` to `end`."""
+    """An encoded reply without its ID. Its address records span `start` to `end`."""
 
     answer: bytes
     start: int
@@ -22,7 +22,7 @@ class _Sent:
     turned_bytes: int = 0
 
     def next(self) -> bytes:
-        """With the next address first: clients take that one."""
+        """Return the reply with its addresses rotated, because clients use the first one."""
         if self.start == self.end:
             return self.answer
         self.turned_bytes = (self.turned_bytes + _ADDRESS_BYTES) % (self.end - self.start)
@@ -33,7 +33,7 @@ class _Sent:
 
 
 class SentAnswers:
-    """By question, as long as the zone is the same one."""
+    """Caches replies by query until the zone changes."""
 
     def __init__(self) -> None:
         self._zone: Zone | None = None
@@ -47,7 +47,9 @@ class SentAnswers:
         return None if sent is None else query[:2] + sent.next()
 
     def add(self, zone: Zone | None, query: bytes, answer: bytes) -> None:
-        """`query` and `answer`: whole messages. Without a zone nothing is known for sure."""
+        """Cache the reply to a query, both as complete messages. Nothing is cached without a
+        zone.
+        """
         if zone is None or zone is not self._zone:
             return
         if len(self._by_question) >= QUESTIONS_MAX:
@@ -57,7 +59,7 @@ class SentAnswers:
 
 
 def _addresses(answer: bytes) -> tuple[int, int]:
-    """Where they begin and end; nothing between if there are none, or other records too."""
+    """Return the span of the A records. It is empty unless the reply holds only A records."""
     count = int.from_bytes(answer[6:8], "big")
     question_end = answer.find(b"\0", _HEADER_BYTES) + 1 + _TYPE_AND_CLASS_BYTES
     end = question_end + _ADDRESS_BYTES * count

@@ -1,4 +1,4 @@
-"""The DNS component: answers for the cluster's names, forwards all others."""
+"""The DNS server component. It resolves cluster names and forwards all other queries."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _ALIASES_MAX = 8
 
 
 class Responder:
-    """From the bytes of a query to the bytes of a reply; `current` gives the zone."""
+    """Turns an encoded query into an encoded reply. `current` returns the zone."""
 
     def __init__(self, current: Callable[[], zone.Zone | None], upstream: Upstream) -> None:
         self._current = current
@@ -43,7 +43,7 @@ class Responder:
         self._sent = SentAnswers()
 
     def known(self, data: bytes) -> bytes | None:
-        """What `respond` would say to a UDP client, if it has said so before."""
+        """Return the cached reply to a UDP query, if there is one."""
         return self._sent.find(self._current(), data)
 
     async def respond(
@@ -52,7 +52,7 @@ class Responder:
         """Return None if `data` is not a query. `client` is the sender's address, for faults."""
         try:
             query = dnslib.DNSRecord.parse(data)
-        except Exception as error:  # dnslib lets struct.error and others through
+        except Exception as error:  # dnslib also raises struct.error and others.
             log.debug("malformed DNS message: %s", error)
             return None
         if query.header.qr or len(query.questions) != 1:
@@ -90,12 +90,12 @@ class Responder:
     def _from_zone(self, query: Any) -> Any | None:
         self._rotation += 1
         known = self._current()
-        if known is None:  # not synced: no answer is better than a wrong one
+        if known is None:  # Not synced yet: failing is better than a wrong reply.
             return messages.failure(query, dnslib.RCODE.SERVFAIL)
         return messages.reply(query, known, self._rotation)
 
     async def _follow_alias(self, query: Any, message: Any, aliases: int, client: str) -> None:
-        """Stub resolvers do not ask again: what the alias stands for belongs in the answer."""
+        """Add the records of a CNAME's target, because stub resolvers do not follow it."""
         wanted = messages.question(str(message.rr[0].rdata), query)
         reply = await self.respond(bytes(wanted.pack()), tcp=True, aliases=aliases, client=client)
         if reply is not None:
@@ -129,7 +129,7 @@ class UdpServer(asyncio.DatagramProtocol):
 
 
 class TcpServer(asyncio.Protocol):
-    """Queries one after another on a connection that may not idle for long."""
+    """Handles sequential queries on a TCP connection with an idle timeout."""
 
     open_count = 0
 
@@ -180,17 +180,17 @@ class TcpServer(asyncio.Protocol):
 @dataclass(frozen=True, kw_only=True)
 class DnsServerSettings:
     address: str
-    """`host:port` to listen at; one of each IP family, with a comma between, if there are two."""
+    """`host:port` to listen on. For dual-stack, one per IP family, separated by a comma."""
     domain: str = "cluster.local"
-    """Of Services."""
+    """The cluster domain."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     upstreams: Sequence[str] | None = None
-    """Who is asked for other names; the machine's name servers if unset."""
+    """Name servers for other domains. The default is the host's name servers."""
 
 
 class DnsServer:
-    """Answers at one address of each IP family."""
+    """Serves DNS on one address per IP family."""
 
     def __init__(self) -> None:
         self._tasks = Tasks()
@@ -201,11 +201,11 @@ class DnsServer:
         self._udp: list[asyncio.DatagramTransport] = []
         self._client: Client | None = None
         self.address: str | None = None
-        """The first of them."""
+        """The first listening address."""
         self._problem = ""
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Raises OSError if the address is taken; a lack of rights is told by `health` instead."""
+        """Start serving. Raises OSError if the address is in use; `health` reports EACCES."""
         settings = read(DnsServerSettings, config)
         places = [_host_and_port(each) for each in ip_families.each(settings.address)]
         self._builder, upstreams = zone.ZoneBuilder(settings.domain), settings.upstreams
@@ -217,7 +217,7 @@ class DnsServer:
         try:
             for host, port in places:
                 await self._listen(seams, host, port, responder)
-        except PermissionError as error:  # pods go without names, but the node can run them
+        except PermissionError as error:  # Pods can still run, only without DNS.
             self._problem = f"cannot listen on {settings.address}: {error}"
             log.warning(self._problem)
         self._client = Client(ClientConfig.from_dict(settings.client), seams, "dns")
@@ -246,7 +246,7 @@ class DnsServer:
         self._stale = True
 
     def _current(self) -> zone.Zone | None:
-        """Built again by the first query after a change, so a burst of changes costs one build."""
+        """Return the zone. The first query after a change rebuilds it, which batches changes."""
         if not self._informers or not all(each.has_synced for each in self._informers):
             return None
         if self._stale or self._zone is None:
@@ -277,7 +277,7 @@ class DnsServer:
 
 
 def _host_and_port(text: str) -> tuple[str, int]:
-    """Of `HOST:PORT` or `[HOST]:PORT`; the port may be left out."""
+    """Parse `HOST:PORT` or `[HOST]:PORT`. The port is optional."""
     parts = urlsplit(f"//{text}")
     return parts.hostname or "", 53 if parts.port is None else parts.port
 

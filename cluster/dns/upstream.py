@@ -1,4 +1,4 @@
-"""Asks other name servers, for names that are not the cluster's."""
+"""Forwards queries for names outside the cluster to upstream name servers."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _IN_FLIGHT_MAX = 512
 
 
 class NoAnswer(Exception):
-    """No upstream server answered."""
+    """No upstream name server responded."""
 
 
 def servers_of(resolv_conf: str) -> list[str]:
-    """The `nameserver` lines of a resolv.conf."""
+    """Return the `nameserver` entries of a resolv.conf."""
     lines = (line.split() for line in resolv_conf.splitlines())
     return [words[1] for words in lines if len(words) > 1 and words[0] == "nameserver"]
 
@@ -30,7 +30,7 @@ class _Datagram(asyncio.DatagramProtocol):
         self._identifier = identifier
 
     def datagram_received(self, data: bytes, addr: tuple[str | int, ...]) -> None:
-        """Only what comes from the server asked, under the number asked with, counts."""
+        """Accept a reply only from the queried server and with the query's ID."""
         known = addr[:2] == self._server and data[:2] == self._identifier
         if known and not self.answer.done():
             self.answer.set_result(data)
@@ -64,7 +64,7 @@ class _Stream(asyncio.Protocol):
 
 
 class Upstream:
-    """`servers`: addresses, with an optional `:port`."""
+    """Upstream name servers. `servers` are addresses with an optional `:port`."""
 
     def __init__(self, seams: Seams, servers: Sequence[str]) -> None:
         self._seams = seams
@@ -72,7 +72,7 @@ class Upstream:
         self._slots = asyncio.Semaphore(_IN_FLIGHT_MAX)
 
     async def ask(self, query: bytes, *, tcp: bool) -> bytes:
-        """The first answer, with the identifier of `query`. Raises NoAnswer."""
+        """Return the first reply, with the ID of `query`. Raises NoAnswer."""
         if self._slots.locked():
             raise NoAnswer("too many queries under way")
         async with self._slots:
@@ -85,7 +85,7 @@ class Upstream:
                         return query[:2] + (await ask(server, own))[2:]
                 except (OSError, TimeoutError):
                     continue
-        raise NoAnswer("no upstream name server answered")
+        raise NoAnswer("no upstream name server responded")
 
     async def _by_udp(self, server: tuple[str, int], query: bytes) -> bytes:
         protocol = _Datagram(server, query[:2])

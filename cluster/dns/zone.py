@@ -1,8 +1,8 @@
-"""The names of a cluster: Services, endpoints and pods. Pure.
+"""The DNS records of a cluster's Services, endpoints and pods. Pure.
 
-After the Kubernetes DNS-based service discovery specification (version 1.1.0). Values are text
-as in a zone file: an address for A and AAAA, a name for CNAME and PTR, `PRIORITY WEIGHT PORT NAME`
-for SRV.
+The records follow version 1.1.0 of the Kubernetes DNS-based service discovery specification. Values
+are written as in a zone file: an address for A and AAAA, a name for CNAME and PTR, and `PRIORITY
+WEIGHT PORT NAME` for SRV.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ Names = Mapping[str, Mapping[str, Iterable[str]]]
 
 @dataclass(frozen=True)
 class Answer:
-    """`exists` tells NODATA (True, no values) from NXDOMAIN. `values`: of `type_`, or a CNAME."""
+    """A lookup result. `values` are records of `type_`, or a CNAME.
+
+    Without values, `exists` distinguishes NODATA (True) from NXDOMAIN (False).
+    """
 
     exists: bool
     type_: str = "A"
@@ -37,18 +40,18 @@ class Answer:
 
 
 class Zone:
-    """All names under `domain`, lower case and without the last dot."""
+    """All names under `domain`, in lower case and without the trailing dot."""
 
     def __init__(self, domain: str, names: Names) -> None:
         self.domain = domain
         self._names = names
 
     def is_mine(self, name: str) -> bool:
-        """Whether no other server can know better."""
+        """Whether this zone is authoritative for the name."""
         return name == self.domain or name.endswith("." + self.domain)
 
     def answer(self, name: str, type_: str) -> Answer:
-        """For a name of this zone, or the reverse name of an address."""
+        """Look up a name in this zone, or the reverse name of an address."""
         records = self._names.get(name)
         if records is None:
             records = self._pod_record(name)
@@ -59,11 +62,11 @@ class Zone:
         return Answer(True, type_, tuple(records.get(type_, ())))
 
     def reverse(self, name: str) -> Answer | None:
-        """Of an `in-addr.arpa` or `ip6.arpa` name; None if the address is not the cluster's."""
+        """Look up an `in-addr.arpa` or `ip6.arpa` name. Return None for a foreign address."""
         return self.answer(name, "PTR") if name in self._names else None
 
     def _pod_record(self, name: str) -> Mapping[str, list[str]] | None:
-        """`127-8-1-2.NAMESPACE.pod.DOMAIN`, or `fd00--2.` and so on, stands for its own address."""
+        """Resolve `127-8-1-2.NAMESPACE.pod.DOMAIN`, or its IPv6 form, to the address it encodes."""
         labels = name.removesuffix("." + self.domain).split(".")
         if len(labels) != 3 or labels[2] != "pod":
             return None

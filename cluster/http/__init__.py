@@ -1,4 +1,4 @@
-"""An HTTP/1.1 server over an asyncio transport: pipelining, streams, limits, time limits.
+"""An asyncio HTTP/1.1 server with pipelining, streaming, size limits and timeouts.
 
-Belongs here: bytes on a connection. Does not: what a path means or what an object is.
+This package handles bytes on a connection. It knows nothing about API paths or objects.
 """

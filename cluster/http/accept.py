@@ -1,4 +1,4 @@
-"""What a client accepts (the Accept header). Pure."""
+"""Parses the Accept header. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class MediaType:
 
 @lru_cache(maxsize=256)
 def parse_accept(header: str) -> tuple[MediaType, ...]:
-    """Clauses, most wanted first (q, then order); clauses with q=0 are dropped."""
+    """Return the clauses by descending q and then in order. Clauses with q=0 are dropped."""
     clauses: list[tuple[float, int, MediaType]] = []
     for position, text in enumerate(header[:MAX_CHARS].split(",")):
         clause, quality = _clause(text)

@@ -1,4 +1,4 @@
-"""The certificate that a client has shown."""
+"""Reads the client certificate of a connection."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ DIGEST = "sha256"
 
 
 def of_peer(transport: asyncio.BaseTransport) -> Mapping[str, object] | None:
-    """As `ssl.getpeercert` tells it, with the digest of the whole; None if there is none."""
+    """Return the certificate as `ssl.getpeercert` does, plus its SHA-256 digest, or None."""
     told = transport.get_extra_info("peercert")
     if not told:
         return None

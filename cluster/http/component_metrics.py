@@ -1,4 +1,4 @@
-"""Metrics that each component has, as upstream's do: of its process, and which release it is."""
+"""The process and build metrics that every component exposes, as upstream's components do."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.release import GIT_VERSION, MAJOR, MINOR
 
 
 def lines() -> Iterator[str]:
-    """Prometheus text. Components that share a process tell the same of it."""
+    """Yield Prometheus text. Components in the same process report the same values."""
     build = {"git_version": GIT_VERSION, "major": MAJOR, "minor": MINOR}
     build["platform"] = f"linux/{platform.machine()}"
     labels = ",".join(f'{name}="{value}"' for name, value in build.items())

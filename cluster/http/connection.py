@@ -1,4 +1,4 @@
-"""One client connection: requests are answered in order, one at a time, on one transport."""
+"""A server-side connection, which handles its requests one at a time and in order."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ from cluster.streaming.link import Link
 log = logging.getLogger(__name__)
 
 TURN_BYTES = 1024 * 1024
-"""Of one answer, that are written before other connections have their turn."""
+"""Yield to other connections after writing this many bytes of one response."""
 
 
 @dataclass(frozen=True)
 class Limits:
-    """What one client may cost. Sizes in bytes, times in seconds."""
+    """Per-connection limits. Sizes are in bytes and times in seconds."""
 
     body_bytes: int = 3 * 1024 * 1024
     header_bytes: int = 1024 * 1024
@@ -52,7 +52,7 @@ class Limits:
 
 
 class _Refused(Exception):
-    """The request breaks a limit: answer and close."""
+    """The request exceeds a limit. The server responds with an error and closes the connection."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -60,7 +60,10 @@ class _Refused(Exception):
 
 
 class HttpConnection(asyncio.Protocol):
-    """Parses requests, hands each to `handler`, writes the answer. Calls `forget` at the end."""
+    """Parses requests, passes each to `handler` and writes the response.
+
+    `forget` is called when the connection closes.
+    """
 
     def __init__(
         self,
@@ -72,7 +75,7 @@ class HttpConnection(asyncio.Protocol):
         forget: Callable[[HttpConnection], None],
         flows: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """`flows`: whether the bodies of requests for a path are passed on as they arrive."""
+        """`flows` says whether request bodies for a path are streamed instead of buffered."""
         self._handler, self._clock, self._limits = handler, clock, limits
         self._tasks = tasks
         self._opened, self._forget, self._flows = opened, forget, flows
@@ -112,8 +115,8 @@ class HttpConnection(asyncio.Protocol):
         self._cancel_timer()
         self._queue.clear()
         self._writable = False
-        self._parser = None  # these two know this connection: without them no cycle
-        self._transport = cast(asyncio.Transport, _Gone())  # keeps it, and its buffers, alive
+        self._parser = None  # Both objects refer to this connection. Dropping them breaks
+        self._transport = cast(asyncio.Transport, _Gone())  # the cycle and frees the buffers.
         if self._link is not None:
             self._link.connection_lost(exc)
         if self._flow is not None:
@@ -209,7 +212,7 @@ class HttpConnection(asyncio.Protocol):
         self._unparsed_bytes = 0
         if self._flow is not None:
             self._flow.end()
-            self._stop_reading()  # the connection ends with the answer
+            self._stop_reading()  # The connection closes after the response.
             return
         self._enqueue(bool(self._parser.should_keep_alive()) and "upgrade" not in self._headers)
 
@@ -251,7 +254,7 @@ class HttpConnection(asyncio.Protocol):
         )
 
     async def _serve(self) -> None:
-        """Answer what is queued; ends when the queue is empty, so an idle client costs no task."""
+        """Handle the queued requests and return, so that an idle connection needs no task."""
         try:
             while self._queue and not self.closed.done():
                 request, keep_alive = self._queue.popleft()
@@ -263,7 +266,7 @@ class HttpConnection(asyncio.Protocol):
                 if self._queue:
                     await asyncio.sleep(0)  # Pipelined requests must not starve other connections.
         except Exception:
-            self._transport.abort()  # the client must not wait for ever
+            self._transport.abort()  # Otherwise the client would wait forever.
             raise
         finally:
             self._task = None
@@ -283,7 +286,7 @@ class HttpConnection(asyncio.Protocol):
         response = await self._handler(request)
         stream = cast(ChunkedStream | None, self._stream)
         if stream is not None and response is not None:
-            stream.abort()  # it failed half way: a clean end would hide that
+            stream.abort()  # A clean end of the stream would hide the failure.
         elif stream is not None:
             stream.finish()
         elif response is not None:
@@ -314,8 +317,10 @@ class HttpConnection(asyncio.Protocol):
             write_pieces(self._transport, body)
 
     async def _write_rest(self, rest: Sequence[bytes]) -> None:
-        """Others have their turn meanwhile, and for a client that reads slowly no more is
-        encrypted than the buffer holds."""
+        """Write a large body in pieces, yielding to other connections.
+
+        For a slow client, no more data is encrypted than the buffer holds.
+        """
         written = 0
         for piece in joined(rest):
             write_pieces(self._transport, piece)
@@ -341,7 +346,7 @@ class HttpConnection(asyncio.Protocol):
     def _take_over(self, headers: Headers) -> Link:
         """See `messages.TakeOver`."""
         if self.closed.done():
-            raise ConnectionResetError("the client went away")
+            raise ConnectionResetError("the client disconnected")
         self._transport.write(encode_head(101, headers))
         self._link = link = Link()
         link.connection_made(self._transport)
@@ -382,7 +387,7 @@ class HttpConnection(asyncio.Protocol):
         if not self._writable and not self.closed.done():
             await self._drain()
         if self.closed.done():
-            raise ConnectionResetError("the client went away")
+            raise ConnectionResetError("the client disconnected")
 
     def _pause_reading(self) -> None:
         if self._reading:
@@ -399,14 +404,14 @@ class HttpConnection(asyncio.Protocol):
 
     @property
     def streaming(self) -> bool:
-        """Whether it is busy with an answer that has no end of its own."""
+        """Whether the connection is sending an open-ended response, such as a watch."""
         return self._task is not None and self._stream is not None
 
     def end_soon(self) -> None:
-        """The next answer says that it is the last. Who asks nothing is sent elsewhere.
+        """Close the connection after the next response, or with a 408 if it stays idle.
 
-        Closing at once would meet requests on their way: their senders could not know whether
-        they were carried out.
+        Closing immediately could hit requests in flight, whose senders would not know whether they
+        were executed.
         """
         self._ending = True
         if self._task is None and not self._in_message and not self._transport.is_closing():
@@ -414,11 +419,11 @@ class HttpConnection(asyncio.Protocol):
             self._set_timer()
 
     def hang_up(self) -> None:
-        """Drop the connection; what it was doing goes on."""
+        """Drop the connection but let the running handler finish."""
         self._transport.abort()
 
     def abort(self) -> None:
-        """Drop the connection and what it was doing."""
+        """Drop the connection and cancel the running handler."""
         if self._task is not None:
             self._task.cancel()
         self._transport.abort()
@@ -439,7 +444,7 @@ class HttpConnection(asyncio.Protocol):
         self._close()
 
     def _close(self) -> None:
-        """With TLS the client has to agree, and is waited for. That may be asked for once only."""
+        """Close gracefully. A TLS shutdown waits for the client and may be started only once."""
         self._stop_reading()
         if not self._transport.is_closing():
             self._transport.close()
@@ -447,11 +452,11 @@ class HttpConnection(asyncio.Protocol):
         self._set_timer()
 
     def _allow(self, seconds: float) -> None:
-        """What is waited for now has so much time. `_set_timer` sees to it, once all is parsed."""
+        """Set the timeout of the current phase. `_set_timer` applies it after parsing."""
         self._allowed_s = seconds
 
     def _set_timer(self) -> None:
-        """A timer that ends earlier stays, and then waits for the rest: most requests need none."""
+        """Arm the timer. An earlier timer is kept and rearms itself, so most requests need none."""
         if self._allowed_s is not None:
             now_s = 0.0 if self._allowed_s == math.inf else self._clock.now()
             self._due_s, self._allowed_s = now_s + self._allowed_s, None
@@ -467,7 +472,7 @@ class HttpConnection(asyncio.Protocol):
         self._timer, self._timer_s = None, math.inf
 
     def _timed_out(self) -> None:
-        """408 says that nothing was carried out, should a request be on its way just now."""
+        """Handle a timeout. A 408 response signals that a request in flight was not executed."""
         self._cancel_timer()
         if self._due_s > self._clock.now():
             self._set_timer()
@@ -477,7 +482,7 @@ class HttpConnection(asyncio.Protocol):
             self._refuse(_Refused(408, "no request came in time"))
 
     def _end_closing(self) -> None:
-        """Everything was sent, or a slow client reads on."""
+        """Abort a closing connection, unless a slow client is still reading."""
         if self._transport.get_write_buffer_size():
             self._allow(self._limits.closing_s)
             self._set_timer()
@@ -486,10 +491,10 @@ class HttpConnection(asyncio.Protocol):
 
 
 class _Gone:
-    """In place of the transport of a connection that is lost."""
+    """Replaces the transport of a closed connection."""
 
     def write(self, data: bytes) -> None:
-        """Nobody reads it."""
+        """Discard the data."""
 
     def is_closing(self) -> bool:
         return True
@@ -498,13 +503,13 @@ class _Gone:
         return 0
 
     def close(self) -> None:
-        """It is."""
+        """Do nothing: the connection is already closed."""
 
     abort = pause_reading = resume_reading = close
 
 
 class ChunkedStream:
-    """An answer of chunks; see `messages.Stream`."""
+    """A chunked response. See `messages.Stream`."""
 
     def __init__(self, connection: HttpConnection, transport: asyncio.Transport) -> None:
         self._connection, self._transport = connection, transport
@@ -532,7 +537,7 @@ class ChunkedStream:
         self._transport.abort()
 
     def finish(self) -> None:
-        """Called by the connection when the handler has returned."""
+        """Send the final chunk. The connection calls this after the handler returns."""
         for callback in self._callbacks:
             self._connection.off_writable(callback)
         self._callbacks.clear()

@@ -1,4 +1,4 @@
-"""The listening side: accepts connections over the Network seam and ends them in order."""
+"""Accepts connections through the Network seam and shuts them down gracefully."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from cluster.http.messages import Handler
 BIND_ATTEMPTS = 50
 BIND_RETRY_S = 0.1
 STREAMS_S = 3.0
-"""What watches need to end one after the other; other streams are cut off then."""
+"""Time for watches to close one after another at shutdown. Other streams are cut afterwards."""
 ANSWERS_S = 12.0
 
 
 class HttpListener:
-    """Serves `handler` on one address or several."""
+    """Serves `handler` on one or more addresses."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class HttpListener:
         limits: Limits | None = None,
         flows: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """`flows`: see HttpConnection."""
+        """For `flows`, see HttpConnection."""
         self._seams, self._handler, self._flows = seams, handler, flows
         self._limits = limits or Limits()
         self._tasks = Tasks(seams.clock)
@@ -38,7 +38,7 @@ class HttpListener:
 
     @property
     def port(self) -> int:
-        """Of the first address."""
+        """The port of the first address."""
         return self._listeners[0].port
 
     @property
@@ -48,9 +48,9 @@ class HttpListener:
     async def start(
         self, host: str, port: int, tls: ssl.SSLContext | None, *, shared: bool = False
     ) -> None:
-        """Bind; waits a little for a predecessor on the same address to let go of it.
+        """Bind the address, retrying briefly while a previous process releases it.
 
-        `shared`: with other processes, which say so, too.
+        With `shared`, other processes that also set SO_REUSEPORT can bind it too.
         """
         for attempt in range(BIND_ATTEMPTS):
             try:
@@ -65,7 +65,7 @@ class HttpListener:
                 await self._seams.clock.sleep(BIND_RETRY_S)
 
     async def stop(self) -> None:
-        """Stop accepting; let answers finish within ANSWERS_S, and streams within STREAMS_S."""
+        """Stop accepting, then wait ANSWERS_S for responses and STREAMS_S for streams to finish."""
         await self._stop_accepting()
         for connection in list(self._connections):
             connection.end_soon()
@@ -78,7 +78,7 @@ class HttpListener:
             connection.abort()
 
     async def abort(self) -> None:
-        """Stop accepting, and end all connections now, with what is done for them."""
+        """Stop accepting, close all connections immediately and cancel their handlers."""
         await self._stop_accepting()
         for connection in list(self._connections):
             connection.abort()
@@ -89,7 +89,7 @@ class HttpListener:
             await listener.close()
 
     async def _ended(self, timeout_s: float) -> None:
-        """Until there is no connection any more, or time is up."""
+        """Wait until all connections have closed or the timeout expires."""
         ends = [c.closed for c in self._connections]
         if ends:
             await asyncio.wait(ends, timeout=timeout_s)

@@ -1,4 +1,4 @@
-"""Requests and responses as handlers see them."""
+"""The request and response types that handlers use."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ REASONS = {
 
 
 class Stream(Protocol):
-    """A chunked answer that is being sent. Nothing here waits except `drain`."""
+    """A chunked response in progress. Only `drain` blocks."""
 
     closed: asyncio.Future[None]
-    """Done once the connection is gone, so that a producer can stop."""
+    """Completes when the connection closes, so that a producer can stop."""
 
     @property
     def writable(self) -> bool:
-        """False while the client reads too slowly."""
+        """False while the write buffer is full."""
         ...
 
     def on_writable(self, callback: Callable[[], None]) -> None:
-        """Called each time the client has caught up again."""
+        """Register a callback that runs each time the write buffer has drained."""
         ...
 
     def write(self, data: bytes) -> None:
@@ -60,38 +60,39 @@ class Stream(Protocol):
         ...
 
     def write_chunks(self, framed: bytes) -> None:
-        """Send bytes that `chunk` has framed already; they may be shared by many streams."""
+        """Send bytes that are already framed by `chunk`. Many streams may share them."""
         ...
 
     def abort(self) -> None:
-        """Drop the connection: the client does not read what it asked for."""
+        """Drop the connection, for a client that does not read the response."""
         ...
 
     async def drain(self) -> None:
-        """Wait until the client has caught up. Raises ConnectionError if it went away."""
+        """Wait until the write buffer has drained. Raises ConnectionError on a disconnect."""
         ...
 
 
 def chunk(data: bytes) -> bytes:
-    """One chunk of chunked transfer coding."""
+    """Frame data as one chunk of the chunked transfer coding."""
     return b"%x\r\n%b\r\n" % (len(data), data)
 
 
 TakeOver = Callable[[Headers], Link]
-"""Answers 101 with these headers and gives the connection away, until the handler returns.
-Raises ConnectionError."""
+"""Sends a 101 response with these headers and hands over the connection until the handler returns.
+Raises ConnectionError.
+"""
 StreamOpener = Callable[[int, Headers], Stream]
 
 
 @dataclass(slots=True)
 class Request:
-    """One request."""
+    """An HTTP request."""
 
     method: str
     path: str
     query: dict[str, list[str]]
     headers: dict[str, str]
-    """By lower case names; the values of one that was sent repeatedly are joined by commas."""
+    """Keyed by lower-case name. The values of a repeated header are joined with commas."""
     body: bytes
     peer_certificate: Mapping[str, object] | None
     """See `certificates.of_peer`."""
@@ -99,44 +100,44 @@ class Request:
     warnings: list[str] = field(default_factory=list)
     peer_address: str = ""
     audit: Any = None
-    """An API server's record of it, unless nobody wants it noted."""
+    """The API server's audit record, if the request is audited."""
     trace: Any = None
-    """An API server's, if the request belongs to one."""
+    """The API server's trace, if the request is traced."""
     waits_s: list[float] = field(default_factory=list)
-    """How long an API server waited for its turn and for webhooks."""
+    """Time that the request spent in API server queues and webhooks."""
     answer_headers: dict[str, str] = field(default_factory=dict)
     raw_path: str = ""
     raw_query: str = ""
-    """As they were sent, with their escapes."""
+    """The path and query as sent, still escaped."""
     take_over: TakeOver | None = None
     body_stream: Incoming | None = None
-    """In place of `body`, where it is passed on as it arrives."""
+    """Replaces `body` if the body is streamed."""
     closed: asyncio.Future[None] | None = None
-    """Done once the client has gone."""
+    """Completes when the client disconnects."""
     repeated: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """Each value of the headers that were sent repeatedly."""
+    """The individual values of repeated headers."""
 
     def parameter(self, name: str, default: str = "") -> str:
-        """The first value of a query parameter."""
+        """Return the first value of a query parameter."""
         values = self.query.get(name)
         return values[0] if values else default
 
     def values(self, header: str) -> list[str]:
-        """Each value of a header as it was sent: one with a comma in it is one value."""
+        """Return each value of a header as it was sent, without splitting at commas."""
         if header not in self.headers:
             return []
         return list(self.repeated.get(header) or [self.headers[header]])
 
     def flag(self, name: str) -> bool:
-        """A boolean query parameter, read as Go's strconv.ParseBool reads it."""
+        """Parse a boolean query parameter like Go's strconv.ParseBool."""
         return self.parameter(name) in ("1", "t", "T", "true", "TRUE", "True")
 
 
 @dataclass(slots=True)
 class Response:
-    """A whole answer; `body` may be shared bytes and is never changed.
+    """A complete response. `body` may be shared and is never modified.
 
-    `rest` follows it: what a long list consists of is sent as it is, and joined nowhere.
+    `rest` is sent after `body`, so that the items of a long list need not be concatenated.
     """
 
     status: int
@@ -145,7 +146,7 @@ class Response:
     headers: dict[str, str] = field(default_factory=dict)
     rest: Sequence[bytes] = ()
     passed_on: bool = False
-    """Whether another server made it: it stays as it is."""
+    """Whether the response was proxied from another server and must not be changed."""
 
     @property
     def size_bytes(self) -> int:
@@ -157,11 +158,11 @@ class Response:
 
 
 Handler = Callable[[Request], Awaitable[Response | None]]
-"""None: the handler has answered by a stream, which ends when it returns."""
+"""Returns None if it responded with a stream, which closes when the handler returns."""
 
 
 def parse_query(text: str) -> dict[str, list[str]]:
-    """All values of each parameter, in order; empty values are kept."""
+    """Parse a query into all values of each parameter, in order and including empty ones."""
     query: dict[str, list[str]] = {}
     if text:
         for name, value in parse_qsl(text, keep_blank_values=True, max_num_fields=256):
@@ -170,7 +171,7 @@ def parse_query(text: str) -> dict[str, list[str]]:
 
 
 def encode_head(status: int, headers: Headers) -> bytes:
-    """Status line and headers. Values are stripped of line breaks: they may quote input."""
+    """Encode the status line and headers. Line breaks are removed, as values may quote input."""
     lines = [f"HTTP/1.1 {status} {REASONS.get(status, 'Status')}"]
     lines += [f"{k}: {v}" for k, v in headers.items()]
     text = "\r\n".join(lines)

@@ -1,5 +1,8 @@
-"""Large answers in pieces: TLS keeps a buffer as large as the largest piece ever written, for
-every connection, and memory that large is not at hand but has to be fetched."""
+"""Writes large responses in pieces.
+
+For each connection, TLS keeps a buffer as large as the largest write so far, and allocating large
+buffers is slow.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ PIECE_BYTES = 32 * 1024
 
 
 def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
-    """Write what is in one piece already."""
+    """Write contiguous data in pieces of at most `PIECE_BYTES`."""
     if len(data) <= PIECE_BYTES:
         transport.write(data)
         return
@@ -22,7 +25,7 @@ def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
 
 
 def joined(parts: Sequence[bytes]) -> Iterator[bytes]:
-    """The same bytes in larger pieces, of `PIECE_BYTES` at most unless a part is longer (pure)."""
+    """Join parts into pieces of at most `PIECE_BYTES`, unless a single part is longer."""
     ends = list(accumulate(map(len, parts)))
     start = written = 0
     while start < len(parts):

@@ -1,7 +1,7 @@
-"""`/statusz` and `/flagz`: what a component is, and with which settings it runs.
+"""`/statusz` and `/flagz`, which show a component's version and settings.
 
-Texts for people, unless a client asks for an object: `application/json;as=Statusz;v=v1beta1;
-g=config.k8s.io`.
+The response is plain text unless the client accepts
+`application/json;as=Statusz;v=v1beta1;g=config.k8s.io`.
 """
 
 from __future__ import annotations
@@ -38,8 +38,10 @@ _NOTE = (
 
 
 class ZPages:
-    """Of one component, which begins now. `paths`: its other pages; `settings`: what it was given;
-    `wall`: now."""
+    """The pages of a component that starts at the time `wall`.
+
+    `paths` lists its other endpoints, and `settings` is its configuration.
+    """
 
     def __init__(
         self,
@@ -53,7 +55,7 @@ class ZPages:
         self._flags = {name: _shown(name, value) for name, value in sorted(settings.items())}
 
     def answer(self, request: Request) -> Response | None:
-        """None for other paths; 406 if the client takes nothing that there is."""
+        """Return the page, a 406 if no format is acceptable, or None for other paths."""
         kind = {"/statusz": "Statusz", "/flagz": "Flagz"}.get(request.path.rstrip("/"))
         if kind is None:
             return None
@@ -109,7 +111,7 @@ def _lines(found: Mapping[str, str]) -> str:
 
 
 def _wanted(accept: str, kind: str) -> MediaType:
-    """The first that the client accepts. Plain JSON is none: an object has a version."""
+    """Return the first supported media type. Plain JSON is not one, as it names no version."""
     for clause in parse_accept(accept) if accept.strip() else (MediaType(TEXT),):
         if clause.name in AS_TEXT and not clause.parameter("as"):
             return MediaType(TEXT)
@@ -121,7 +123,7 @@ def _wanted(accept: str, kind: str) -> MediaType:
 
 
 def _shown(name: str, value: Any) -> str:
-    """As text. What is secret itself, and no name of a file, is not told."""
+    """Format a setting as text. Secrets are redacted, but file names are shown."""
     hidden = _without_secrets(name, value)
     return hidden if isinstance(hidden, str) else json.dumps(hidden, default=str, sort_keys=True)
 

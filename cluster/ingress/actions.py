@@ -1,4 +1,4 @@
-"""What is done with a request and its answer, as lines of HAProxy's configuration. Pure."""
+"""Generates HAProxy configuration for the actions on a request and its response. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cluster.ingress.routes import (
 
 
 def lines(action: Action) -> Iterator[str]:
-    """Of a backend. Raises Unfit for texts that have no place there."""
+    """Yield the backend lines for an action. Raises Unfit for text that cannot be quoted."""
     match action:
         case Reply(code, text):
             kind = "content-type text/plain string"
@@ -99,7 +99,7 @@ def _pattern_rewrite(action: PatternRewrite) -> Iterator[str]:
 
 
 def _location(action: Redirect) -> str:
-    """Without a port that goes without saying."""
+    """Build a redirect's location, omitting the scheme's default port."""
     scheme = token(action.scheme) if action.scheme else "%[req.hdr(x-forwarded-proto)]"
     port = f":{action.port}" if action.port not in (0, _USUAL.get(action.scheme)) else ""
     host = template(action.host) if action.host else "%[var(txn.host)]"
@@ -125,7 +125,7 @@ def _rewrite(action: Rewrite) -> Iterator[str]:
 
 
 def _other_prefix(old: str, new: str) -> Iterator[str]:
-    """What follows the old prefix is empty, or begins with a slash."""
+    """Replace a path prefix. The remainder is empty or starts with a slash."""
     yield f"http-request set-var(txn.rest) path,bytes({len(old.encode())})"
     with_rest = template(new, "%[var(txn.rest)]")
     yield f"http-request set-path {with_rest} if {{ var(txn.rest) -m len gt 0 }}"

@@ -1,4 +1,4 @@
-"""What HAProxy is given, and what it is given instead when it refuses a part. Pure."""
+"""A configuration attempt for HAProxy, and its fallback when a part is rejected. Pure."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from cluster.machinery import ip_families
 
 @dataclass(frozen=True)
 class Attempt:
-    """`inner`: the ports where the node answers for the Services in front of it. `sockets`: for
-    each entry the addresses at which it is listened for. `refused`: sockets that are left out."""
+    """One attempt.
+
+    `inner` holds the node's target ports for the Services in front of it. `sockets` holds the
+    listening addresses of each entry. `refused` holds the sockets that were left out.
+    """
 
     plan: Plan
     inner: Mapping[Entry, int]
@@ -28,8 +31,11 @@ class Attempt:
     def of(
         cls, plan: Plan, address: str, known: Mapping[Entry, int], *, at_node: bool, as_nobody: bool
     ) -> Attempt:
-        """`address`: the node's, or one of each IP family ("A,B"). `known`: inner ports so far.
-        `at_node`: those of Ingresses are open themselves, too."""
+        """Build the first attempt.
+
+        `address` is the node's address, or one per IP family ("A,B"). `known` holds the current
+        inner ports. With `at_node`, the Ingress ports themselves are also opened.
+        """
         inner, sockets = inner_ports(plan.open, known), {}
         for entry, port in inner.items():
             ports = (port, entry.port) if at_node and entry.front == INGRESS else (port,)
@@ -38,7 +44,7 @@ class Attempt:
         return cls(plan, inner, sockets, as_nobody)
 
     def answered(self, address: str) -> dict[Entry, int]:
-        """Those of the inner ports that are not left out at this address."""
+        """Return the inner ports that are open at this address."""
         return {
             entry: port
             for entry, port in self.inner.items()

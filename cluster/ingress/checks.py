@@ -1,4 +1,4 @@
-"""Whether all texts of a route have a place in a configuration, before they come to one. Pure."""
+"""Checks that all text in a route can be quoted, before it reaches a configuration. Pure."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.ingress.routes import Route
 
 
 def check(route: Route) -> None:
-    """Raises Unfit."""
+    """Raise Unfit if the route contains text that cannot be quoted."""
     list(conditions.of(route.match))
     for _, backend in route.backends:
         for action in backend.actions:

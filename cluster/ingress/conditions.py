@@ -1,4 +1,4 @@
-"""What a request has to be like, as conditions of HAProxy. Pure."""
+"""Translates request matches to HAProxy conditions. Pure."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def of(match: Match) -> Iterator[str]:
 
 
 def _host(match: Match) -> Iterator[str]:
-    """A star stands for the first label."""
+    """Match the host. A wildcard replaces the first label, or several with `deep`."""
     host = match.host.lower()
     if host.startswith("*.") and match.deep:
         yield f"var(txn.host) -m end -- {word(host[1:])}"
@@ -41,7 +41,7 @@ def _host(match: Match) -> Iterator[str]:
 
 
 def _path(match: Match) -> Iterator[str]:
-    """Whole segments: /a is the beginning of /a/b and of /a, not of /ab."""
+    """Match the path by whole segments: /a matches /a and /a/b, but not /ab."""
     whole = "var(txn.normal)" if match.normalized else "path"
     with_slash = "var(txn.normal_slash)" if match.normalized else "var(txn.path)"
     if match.ambiguous:

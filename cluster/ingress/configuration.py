@@ -1,4 +1,4 @@
-"""The text of HAProxy's configuration. Pure."""
+"""Generates HAProxy's configuration file. Pure."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ http-request set-header X-Forwarded-Port {port}
 http-request set-header X-Forwarded-Proto {scheme}"""
 
 Sockets = Mapping[Entry, Sequence[str]]
-"""For each entry the addresses, with their ports, at which it is listened for."""
+"""The listening addresses and ports of each entry."""
 
 
 def text(
     plan: Plan, sockets: Sockets, places: Mapping[ServicePort, Places], *, as_nobody: bool = False
 ) -> str:
-    """`as_nobody`: HAProxy gives up its rights once it listens."""
+    """Return the configuration. With `as_nobody`, HAProxy drops privileges after binding."""
     by_name = backends(plan)
     done = (action for backend in by_name.values() for action in backend.actions)
     logins = {passwords.list_name(each): each for each in done if isinstance(each, BasicAuth)}
@@ -71,7 +71,7 @@ def text(
 
 
 def backends(plan: Plan) -> dict[str, Backend]:
-    """By their names in the configuration."""
+    """Return the plan's backends by their names in the configuration."""
     served = set(plan.open)
     routes = (route for route in plan.routes if route.entry in served)
     found = {backend for route in routes for _, backend in route.backends}
@@ -90,7 +90,7 @@ def backend_name(backend: Backend) -> str:
 
 
 def certificate_list(certificates: Iterable[Certificate], entry: Entry) -> str:
-    """HAProxy's list of the files for an entry, with the names that each is for."""
+    """Return an entry's crt-list: each certificate file with the names that it serves."""
     return "".join(
         f"{file_of(each.secret)} {' '.join(each.names[at : at + _NAMES_PER_LINE]) or '!*'}\n"
         for each in certificates
@@ -134,7 +134,7 @@ def _tls(plan: Plan, entry: Entry) -> str:
 
 
 def _choice(route: Route, known: dict[str, str]) -> Iterator[str]:
-    """`known`: names of the conditions that the frontend has so far."""
+    """Yield a route's ACLs and its backend rule. `known` names the ACLs declared so far."""
     names = []
     for condition in conditions.of(route.match):
         if condition not in known:

@@ -1,7 +1,7 @@
-"""Runs HAProxy: a new process takes over the sockets of the one before, which ends its work.
+"""Runs HAProxy. On a reload, a new process takes over the sockets and the old one drains.
 
-It goes on when our own process ends, as pods do. What a node started is found by its environment
-when the node is ended (`cluster.kubelet.runtimes.reap`).
+Like pods, HAProxy keeps running when our process exits. When the node is stopped, HAProxy is found
+by its environment (`cluster.kubelet.runtimes.reap`).
 """
 
 from __future__ import annotations
@@ -24,19 +24,20 @@ _NOBODY = 65534
 
 
 class Refused(Exception):
-    """HAProxy did not take a configuration, and says why. What it had before stays in force."""
+    """HAProxy rejected a configuration. The previous configuration stays in effect."""
 
 
 class Haproxy:
-    """`folder`: of its own, below that of the node."""
+    """An HAProxy instance. `folder` is its own directory inside the node's directory."""
 
     def __init__(self, folder: str) -> None:
         self._folder = Path(folder)
 
     async def load(self, text: str, certificates: Mapping[str, bytes]) -> None:
-        """Serve by this configuration from now on. Raises Refused, or OSError for other failures.
+        """Start or reload HAProxy. Raises Refused, or OSError for other failures.
 
-        `certificates`: files that it names. They are there only while HAProxy reads them.
+        `certificates` holds the files that the configuration names. They exist only during the
+        load.
         """
         before = await self.process()
         try:
@@ -58,7 +59,7 @@ class Haproxy:
         return ""
 
     async def process(self) -> int | None:
-        """Its number; None if there is none. Raises OSError if it does not answer."""
+        """Return HAProxy's PID, or None if it is not running. Raises OSError if it hangs."""
         try:
             answer = await self._ask("show info")
         except (FileNotFoundError, ConnectionRefusedError):
@@ -66,14 +67,14 @@ class Haproxy:
         return int(answer.partition("\nPid: ")[2].partition("\n")[0])
 
     async def tell(self, commands: Iterable[str]) -> None:
-        """Change servers. Raises Refused if it does not know one, or OSError."""
+        """Send runtime commands. Raises Refused if one is rejected, or OSError."""
         for command in commands:
             answer = (await self._ask(command)).strip()
             if answer and "changed from" not in answer and "no need to change" not in answer:
                 raise Refused(f"{command}: {answer}")
 
     async def end(self) -> None:
-        """Connections too."""
+        """Stop HAProxy and close its connections."""
         process = await self.process()
         if process is not None:
             with contextlib.suppress(ProcessLookupError):
@@ -84,7 +85,8 @@ class Haproxy:
         self, text: str, certificates: Mapping[str, bytes], file_name: str = _CONFIGURATION
     ) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        shutil.rmtree(self._folder / _CERTIFICATES, ignore_errors=True)  # of a load that was killed
+        # Left over from a killed load.
+        shutil.rmtree(self._folder / _CERTIFICATES, ignore_errors=True)
         (self._folder / _CERTIFICATES).mkdir(mode=0o700)
         for name, content in {file_name: text.encode(), **certificates}.items():
             with open(self._folder / name, "wb", opener=_private) as file:
@@ -114,7 +116,10 @@ class Haproxy:
             raise Refused("; ".join(_alerts(errors.decode(errors="replace"))) or "it did not start")
 
     async def _ask(self, command: str) -> str:
-        """Raises OSError or TimeoutError. Its folder's path may be too long for a socket's."""
+        """Send a command to the admin socket. Raises OSError or TimeoutError.
+
+        The socket is opened through a descriptor, because its path may exceed the length limit.
+        """
         folder = os.open(self._folder, os.O_PATH | os.O_DIRECTORY)
         try:
             async with asyncio.timeout(_ANSWER_S):
@@ -134,7 +139,7 @@ def is_installed() -> bool:
 
 
 def may_become_nobody() -> bool:
-    """Whether we are root, and root of a system that has others."""
+    """Whether we are root in a user namespace that also maps the unprivileged user."""
     if os.geteuid() != 0:
         return False
     lines = Path("/proc/self/uid_map").read_text(encoding="utf-8").splitlines()
@@ -147,7 +152,7 @@ def _private(path: str, flags: int) -> int:
 
 
 def _alerts(text: str) -> Iterator[str]:
-    """What went wrong, without the summary that follows it."""
+    """Yield HAProxy's error messages without the trailing summary."""
     for line in text.splitlines():
         if "[ALERT]" in line and "rror(s) found" not in line and "Fatal errors" not in line:
             yield line.partition(" : ")[2].strip()

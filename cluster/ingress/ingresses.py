@@ -1,4 +1,4 @@
-"""What an Ingress asks for. Pure."""
+"""Translates an Ingress to routes and certificates. Pure."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from cluster.machinery.meta import Object
 
 HTTP, HTTPS = Entry(INGRESS, 80), Entry(INGRESS, 443)
 ENTRIES = {HTTP: False, HTTPS: True}
-"""Of all Ingresses, and whether requests come by TLS."""
+"""The entries that all Ingresses share, and whether each uses TLS."""
 CONTROLLER = "raykube.dev/ingress"
-"""Of the IngressClasses that are served here."""
+"""The controller name of the IngressClasses that raykube serves."""
 NO_REDIRECT = "raykube.dev/ssl-redirect"
-"""The annotation that is "false" where http is served beside https."""
+"""Set this annotation to "false" to serve HTTP in addition to HTTPS."""
 _CLASS = "kubernetes.io/ingress.class"
 _DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 _TO_HTTPS = Backend(actions=(Redirect(308, "https"),))
@@ -48,7 +48,7 @@ _UNAVAILABLE = Backend(actions=(Reply(503, "The Service of this address cannot b
 
 @dataclass
 class Wanted:
-    """By an Ingress: as much of it as can be done, and why the rest cannot."""
+    """The supported part of an Ingress, and the problems with the rest."""
 
     routes: list[Route] = field(default_factory=list)
     certificates: list[Certificate] = field(default_factory=list)
@@ -56,7 +56,7 @@ class Wanted:
 
 
 def is_ours(ingress: Object, classes: Iterable[Object]) -> bool:
-    """By its class, by the annotation from before there were classes, or by the default class."""
+    """Whether raykube serves an Ingress, by class, legacy annotation or default class."""
     annotations = ingress["metadata"].get("annotations") or {}
     name = ingress["spec"].get("ingressClassName") or annotations.get(_CLASS)
     ours = [each for each in classes if each["spec"].get("controller") == CONTROLLER]

@@ -1,4 +1,4 @@
-"""All that one HAProxy is to do. Pure."""
+"""The complete routing plan for one HAProxy. Pure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATTERNS_MAX = 64
 
 @dataclass(frozen=True)
 class Plan:
-    """`entries`: where requests may come in, and whether by TLS."""
+    """A plan. `entries` holds the ports that accept requests, and whether each uses TLS."""
 
     entries: Mapping[Entry, bool] = field(default_factory=dict)
     routes: tuple[Route, ...] = ()
@@ -65,7 +65,7 @@ class Plan:
 
     @property
     def open(self) -> list[Entry]:
-        """Those that can be served: TLS needs a certificate."""
+        """The entries that can be served. A TLS entry needs a certificate."""
         certified = {each.entry for each in self.certificates}
         return sorted(each for each, tls in self.entries.items() if not tls or each in certified)
 
@@ -106,8 +106,10 @@ def _lost_names(
 
 
 def inner_ports(entries: Iterable[Entry], known: Mapping[Entry, int]) -> dict[Entry, int]:
-    """Where a node answers for the Services in front of it: at the ports themselves load balancers
-    may stand, and several Services may have one. Those that are `known` stay."""
+    """Assign each entry a target port on the node, keeping the `known` assignments.
+
+    The entry's own port cannot be used: load balancers may occupy it, and Services may share it.
+    """
     wanted = sorted(entries)
     found = {each: known[each] for each in wanted if each in known}
     taken = set(found.values())

@@ -1,4 +1,4 @@
-"""Text of users in HAProxy's language: it stays text, whatever it is. Pure."""
+"""Quotes user text for HAProxy's configuration, so that it is never interpreted. Pure."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _TOKEN = re.compile(r"[A-Za-z0-9_.-]+")
 
 
 class Unfit(ValueError):
-    """The text has no place in a configuration; the message is for its author."""
+    """The text cannot be used in a configuration. The message is shown to its author."""
 
 
 def word(text: str) -> str:
-    """One word. Raises Unfit: lines and words end at control characters and at nothing."""
+    """Quote text as one word. Raises Unfit if it is empty, too long or not printable."""
     if not text or len(text) > _MAX:
         raise Unfit(f"a text of 1 to {_MAX} characters is needed, not one of {len(text)}")
     if not text.isprintable():
@@ -23,19 +23,19 @@ def word(text: str) -> str:
 
 
 def template(text: str, more: str = "") -> str:
-    """One word in which HAProxy would expand what follows a %. `more` is ours, and is expanded."""
+    """Quote text for a log-format context, escaping %. `more` is appended unescaped."""
     if not text:
         return f"'{more}'"
     return word(text.replace("%", "%%")) + (f"'{more}'" if more else "")
 
 
 def token(text: str) -> str:
-    """A name that is an argument of a function, of a header for instance. Raises Unfit."""
+    """Validate a name that is used as a function argument, such as a header. Raises Unfit."""
     if not _TOKEN.fullmatch(text) or len(text) > _MAX:
         raise Unfit(f"{text!r} may have letters, digits, '.', '_' and '-' only")
     return text
 
 
 def is_host(text: str) -> bool:
-    """Whether a client can ask for it; the names in a certificate are whatever its author likes."""
+    """Whether the text is a valid host name. Certificates may contain arbitrary names."""
     return len(text) < 256 and _HOST.fullmatch(text) is not None

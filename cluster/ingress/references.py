@@ -1,4 +1,4 @@
-"""What Ingresses and HTTPRoutes refer to: ports of Services, and certificates. Pure."""
+"""Resolves the Service ports and certificates that Ingresses and HTTPRoutes refer to. Pure."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ from cluster.machinery.meta import Object
 _KEY_BITS_MAX = 8192
 """Handshakes with larger keys would delay the requests of other tenants."""
 TLS_TYPE = "kubernetes.io/tls"
-"""Of the Secrets that are looked at."""
+"""The type of the Secrets that hold certificates."""
 
 
 class Objects(Protocol):
-    """By NAMESPACE/NAME: an informer, or a dict."""
+    """Objects by NAMESPACE/NAME: an informer or a dict."""
 
     def get(self, key: str, /) -> Object | None: ...
 
 
 @dataclass(frozen=True)
 class Known:
-    """What can be referred to."""
+    """The objects that references can resolve to."""
 
     services: Objects
     secrets: Objects
@@ -50,11 +50,11 @@ class Known:
 
 
 class Missing(LookupError):
-    """What is referred to is not there, or cannot be used; the message says why."""
+    """A referenced object is missing or unusable. The message gives the reason."""
 
 
 def service_port(services: Objects, namespace: str, name: str, port: int | str) -> ServicePort:
-    """By the port's number or name. Raises Missing."""
+    """Resolve a Service port by number or name. Raises Missing."""
     service = services.get(f"{namespace}/{name}")
     if service is None:
         raise Missing(f"there is no Service {namespace}/{name}")
@@ -67,8 +67,7 @@ def service_port(services: Objects, namespace: str, name: str, port: int | str) 
 
 
 def endpoints_of(service: Object | None, port: int, slices: Iterable[Object]) -> list[Endpoint]:
-    """Those that get requests. A pod with two addresses is one endpoint, at its Service's primary
-    IP family."""
+    """Return the endpoints that receive requests, in the Service's primary IP family only."""
     spec = (service or {}).get("spec", {})
     tcp = (each for each in spec.get("ports") or () if each.get("protocol", "TCP") == "TCP")
     wanted = next((each for each in tcp if each["port"] == port), None)
@@ -81,7 +80,7 @@ def endpoints_of(service: Object | None, port: int, slices: Iterable[Object]) ->
 
 
 def key_pair(secrets: Objects, key: str) -> tuple[bytes, tuple[str, ...]]:
-    """The certificate with its key, and the names that it is for. Raises Missing."""
+    """Return a Secret's certificate with its key, and the certificate's names. Raises Missing."""
     secret = secrets.get(key)
     if secret is None or secret.get("type") != TLS_TYPE:
         raise Missing(f"there is no Secret {key} of type {TLS_TYPE}")

@@ -1,6 +1,6 @@
-"""The Services in front of all nodes with HAProxy, and the parts of them that are a node's. Pure.
+"""The Services in front of the HAProxy nodes, and each node's EndpointSlices in them. Pure.
 
-Ingresses have one together, each Gateway has its own. All are in kube-system.
+All Ingresses share one Service, and each Gateway has its own. They are in kube-system.
 """
 
 from __future__ import annotations
@@ -15,25 +15,24 @@ from cluster.machinery.ip_families import IPV6
 from cluster.machinery.meta import Object
 
 NAMESPACE, INGRESS = "kube-system", "ingress"
-"""Where these Services are, and the name of that of Ingresses."""
+"""The namespace of these Services, and the name of the Service for Ingresses."""
 SLICES, SERVICE_NAME = "endpointslices.discovery.k8s.io", "kubernetes.io/service-name"
 ALL = "*"
 _MANAGED_BY, _MANAGER = "endpointslice.kubernetes.io/managed-by", "ingress.raykube.dev"
 _LABEL = "raykube.dev/in-front-of"
 _HINTS_MAX = 8
-"""How many nodes an endpoint may be hinted for."""
+"""The maximum number of nodes in an endpoint's hints."""
 
 
 def front_of(gateway: Object) -> str:
-    """The name of its Service: a label, whatever the Gateway is called."""
+    """Return the name of a Gateway's Service, which is always a valid DNS label."""
     digest = hashlib.sha256(meta.key(gateway).encode()).hexdigest()[:8]
     name = re.sub("[^a-z0-9-]", "-", gateway["metadata"]["name"])[:40]
     return f"gateway-{name}-{digest}"
 
 
 def service(front: str, about: str, ports: Iterable[int]) -> Object:
-    """Its endpoints are written by the nodes. A cloud gives it an address, or one of each IP family
-    that the cluster has."""
+    """Build a front Service. Nodes add its endpoints, and the cloud provider its addresses."""
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -52,7 +51,7 @@ def is_front(found: Object) -> bool:
 
 
 def with_ports(found: Object, ports: Iterable[int]) -> Object | None:
-    """The change to the Service that gives it these ports; None if it has them."""
+    """Return a patch that gives the Service these ports, or None if it has them."""
     known = {each["port"]: each for each in found["spec"].get("ports") or ()}
     if known.keys() == set(ports):
         return None
@@ -63,10 +62,11 @@ def with_ports(found: Object, ports: Iterable[int]) -> Object | None:
 def node_slice(
     front: Object, node: str, address: str, ports: Mapping[int, int], beside: Iterable[str] = ()
 ) -> Object:
-    """Goes with the Service. `ports`: of the Service, with those where the node answers for it.
+    """Build a node's EndpointSlice, which the Service owns.
 
-    `beside`: the nodes on its machine. Whoever comes to that machine is served there, so that no
-    other one has to be alive."""
+    `ports` maps the Service's ports to the node's. `beside` names the nodes on the same host. Hints
+    keep a host's traffic on that host, so it does not depend on other hosts being alive.
+    """
     near = [node, *sorted({*beside} - {node})][:_HINTS_MAX]
     name, family = front["metadata"]["name"], ip_families.of(address)
     more = "-ipv6" if family == IPV6 else ""
@@ -93,7 +93,7 @@ def node_slice(
 
 
 def _ports(numbers: Mapping[int, int]) -> list[Object]:
-    """Those of a Service and of its slices have the same names."""
+    """Build ports with the names that a Service and its slices share."""
     return [
         {"name": f"port-{port}", "port": number, "protocol": "TCP"}
         for port, number in sorted(numbers.items())
@@ -101,7 +101,7 @@ def _ports(numbers: Mapping[int, int]) -> list[Object]:
 
 
 def entries(piece: Object) -> dict[Entry, int]:
-    """Of a node's slice: where the node answers."""
+    """Return the node's target port for each entry in its slice."""
     front = piece["metadata"]["labels"][SERVICE_NAME]
     return {
         Entry(front, int(each["name"].removeprefix("port-"))): each["port"]
@@ -120,12 +120,12 @@ def is_node_slice(piece: Object) -> bool:
 
 
 def index(piece: Object) -> list[str]:
-    """For informers: nodes' slices are found by ALL, and by the name of their Service."""
+    """Index nodes' slices under ALL and under the name of their Service."""
     return [ALL, piece["metadata"]["labels"][SERVICE_NAME]] if is_node_slice(piece) else []
 
 
 def with_readiness(piece: Object, *, ready: bool) -> Object | None:
-    """The change to a node's slice that says whether it gets traffic; None if it says so."""
+    """Return a patch that sets the readiness of a node's slice, or None if it is unchanged."""
     endpoints = piece.get("endpoints") or []
     if all(each["conditions"].get("ready") == ready for each in endpoints):
         return None
@@ -133,9 +133,7 @@ def with_readiness(piece: Object, *, ready: bool) -> Object | None:
 
 
 def addresses(front: Object | None, slices: Iterable[Object]) -> list[Object]:
-    """Where it is reached, in the form of an Ingress' status: nowhere unless some node serves.
-
-    `slices`: the nodes' ones of that Service."""
+    """Return a front Service's addresses as Ingress status, or none if no slice is ready."""
     served = (each for piece in slices for each in piece["endpoints"] or ())
     if front is None or not any(each["conditions"].get("ready") for each in served):
         return []

@@ -1,4 +1,4 @@
-"""What is to be done with requests: the form that Ingresses and HTTPRoutes have in common. Pure."""
+"""The common route model for Ingresses and HTTPRoutes. Pure."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ class Owner(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """Where requests come in: a port of a Service in front of the nodes, by its name."""
+    """An entry point for requests: a port of the front Service with this name."""
 
     front: str
     port: int
 
 
 class ServicePort(NamedTuple):
-    """A port of a Service, by its number."""
+    """A port of a Service, by number."""
 
     namespace: str
     service: str
@@ -43,10 +43,10 @@ class ServicePort(NamedTuple):
 
 @dataclass(frozen=True)
 class Match:
-    """Which requests are meant. All that is given has to be so.
+    """The conditions on a request, all of which must hold.
 
-    `host`: a name, `*.NAME`, or "" for any. `deep`: the star stands for several labels too.
-    `path`: its beginning, in whole segments, or with `exact` all of it.
+    `host` is a name, `*.NAME`, or "" for any host. With `deep`, the wildcard also matches several
+    labels. `path` is a prefix of whole segments, or the whole path with `exact`.
     """
 
     host: str = ""
@@ -66,7 +66,7 @@ class Match:
 
 @dataclass(frozen=True)
 class Reply:
-    """An answer of our own."""
+    """A fixed response from the proxy itself."""
 
     code: int
     text: str
@@ -74,7 +74,7 @@ class Reply:
 
 @dataclass(frozen=True)
 class Redirect:
-    """What is "" or 0 stays as it was asked for."""
+    """A redirect. Fields that are "" or 0 keep the request's value."""
 
     code: int
     scheme: str = ""
@@ -84,8 +84,7 @@ class Redirect:
 
 @dataclass(frozen=True)
 class Rewrite:
-    """`host` and `path` replace those of the request. With `prefix`, the path that was matched,
-    only that is replaced."""
+    """Replaces the request's `host` and `path`. With `prefix`, only that part is replaced."""
 
     host: str = ""
     path: str = ""
@@ -94,13 +93,13 @@ class Rewrite:
 
 @dataclass(frozen=True)
 class HeaderChange:
-    """`verb`: set, add or del."""
+    """A header modification. `verb` is set, add or del."""
 
     verb: str
     name: str
     value: str = ""
     response: bool = False
-    """Whether it is one of the answer."""
+    """Whether the change applies to the response."""
 
 
 @dataclass(frozen=True)
@@ -149,19 +148,22 @@ Action = (
 
 @dataclass(frozen=True)
 class Backend:
-    """Where a request goes, after the actions. Without a Service one of these answers it."""
+    """The actions for a request and its Service. Without a Service, an action responds."""
 
     service: ServicePort | None = None
     actions: tuple[Action, ...] = ()
     timeout_s: float = 0.0
-    """How long the Service may take; 0: as usual."""
+    """The Service's response timeout, or 0 for the default."""
     connect_timeout_s: float = 0.0
 
 
 @dataclass(frozen=True)
 class Route:
-    """`backends` with their weights. `age`: when its object was made, and which one it is: where
-    two match alike the older wins. `last`: it is for what no other route matches."""
+    """A match and its weighted backends.
+
+    `age` is the object's creation time and name; the older of two equal matches wins. A route with
+    `last` applies only if no other route matches.
+    """
 
     entry: Entry
     match: Match
@@ -173,22 +175,22 @@ class Route:
 
 @dataclass(frozen=True)
 class Certificate:
-    """A Secret that clients are shown there, if they ask for one of the names."""
+    """A certificate that an entry presents to clients that ask for one of `names`."""
 
     entry: Entry
     secret: str
-    """NAMESPACE/NAME."""
+    """The Secret's NAMESPACE/NAME."""
     names: tuple[str, ...]
     pem: bytes
     default: bool = False
-    """Whether clients that name no host, or one that nobody has, get it too."""
+    """Whether it is also presented to clients without SNI or with an unknown name."""
     age: tuple[str, ...] = ()
     owner: Owner = field(default_factory=Owner)
 
 
 @dataclass(frozen=True)
 class Problem:
-    """What an event tells of an object."""
+    """A problem with an object, which is reported as an event."""
 
     reason: str
     message: str
@@ -204,13 +206,15 @@ def closed(route: Route) -> Route:
 
 
 def ordered(routes: Iterable[Route]) -> list[Route]:
-    """The first one that matches a request is its route."""
+    """Sort routes by precedence. The first match handles a request."""
     return sorted(routes, key=_rank)
 
 
 def _rank(route: Route) -> tuple[object, ...]:
-    """The most exact host, then the longest path, as both APIs want it. An exact path is as long as
-    the request's, so no prefix that matches too is longer."""
+    """Rank by the most specific host and then the longest path, as both APIs require.
+
+    An exact path is as long as the request's path, so no matching prefix is longer.
+    """
     match = route.match
     path = match.path.rstrip("/") if not match.exact else match.path
     host = (match.host.startswith("*") or not match.host, -len(match.host))

@@ -1,4 +1,4 @@
-"""The component on a node that serves Ingresses: keeps HAProxy at what the API says."""
+"""The node component that serves Ingresses and Gateways by keeping HAProxy up to date."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 _QUIET_S, _LOADED_S = 0.05, 0.5
-"""After a change, and after one for which HAProxy was loaded anew: changes come in bursts."""
+"""The delays after a change and after a reload, because changes come in bursts."""
 _LOOK_S = 10.0
-"""Without a change: HAProxy may have been installed, or have ended."""
+"""Resync interval. HAProxy may have been installed or may have exited."""
 _AGAIN_S = 300.0
-"""Until what HAProxy has refused is tried again."""
+"""The delay before a rejected configuration is retried."""
 _SEARCHES_MAX = 3
 """Per change. An object that HAProxy rejects even with 503 responses takes two searches."""
 _COMMANDS_MAX = 2000
@@ -50,24 +50,24 @@ _NOT_INSTALLED = "HAProxy is not installed on node {}: apt install haproxy"
 @dataclass(frozen=True, kw_only=True)
 class IngressProxySettings:
     node_name: str
-    """Of the node that it serves on."""
+    """The node that this component runs on."""
     address: str
-    """Of that node; one of each IP family ("A,B") where it has two."""
+    """The node's address, or one per IP family ("A,B")."""
     folder: str
-    """For HAProxy, below the node's own, by which it is found when the node ends."""
+    """HAProxy's directory. It is inside the node's, so that node cleanup finds the process."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     beside: Sequence[str] = ()
-    """The names of all nodes on its machine."""
+    """The names of all nodes on the same host."""
     at_node: bool = True
-    """Whether the node's address answers at ports 80 and 443 too; not where load balancers do."""
+    """Whether to also listen on the node's ports 80 and 443. Off if load balancers use them."""
     sees_clients: bool = True
     """Whether the Service proxy preserves client addresses. Source ranges depend on it."""
 
 
 @dataclass(frozen=True)
 class _Loaded:
-    """What HAProxy has. `wanted`: what it was to have, without endpoints."""
+    """The loaded configuration. `wanted` is the requested one, without endpoints."""
 
     wanted: object
     attempt: Attempt
@@ -75,7 +75,7 @@ class _Loaded:
 
 
 class IngressProxy:
-    """Its HAProxy goes on while this component starts again, and ends with the node."""
+    """Runs HAProxy, which survives a restart of this component and stops with the node."""
 
     address: str | None = None
 
@@ -84,7 +84,7 @@ class IngressProxy:
         self._client: Client | None = None
         self._loaded: _Loaded | None = None
         self._failed: object = None
-        """What HAProxy has refused as a whole."""
+        """The last configuration that HAProxy rejected entirely."""
         self._is_rejected = False
         """Whether the last load failed for a reason that has not been searched for."""
         self._refusal = ""
@@ -118,7 +118,9 @@ class IngressProxy:
                 await self._apply(await self._sources.plan())
             except (ApiError, ClientError, OSError) as error:
                 self._problem = str(error)
-                log.info("Ingresses are served as before: %s", error)
+                log.info(
+                    "failed to update Ingresses, keeping the previous configuration: %s", error
+                )
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_LOOK_S):
                     await self._changed.wait()
@@ -126,7 +128,7 @@ class IngressProxy:
             await self._seams.clock.sleep(_QUIET_S if same else _LOADED_S)
 
     def _forget_refusals(self) -> None:
-        """From time to time: a port that was taken may be free."""
+        """Periodically retry rejected parts, because an occupied port may have become free."""
         now_s = self._seams.clock.now()
         if now_s - self._tried_s < _AGAIN_S:
             return
@@ -154,7 +156,7 @@ class IngressProxy:
         self._tell()
 
     async def _serve(self, plan: Plan) -> None:
-        """A reload only for what HAProxy cannot be told otherwise."""
+        """Apply a plan, and reload HAProxy only if runtime commands are not enough."""
         known = self._loaded.places if self._loaded else {}
         found = servers.within_limit(await self._sources.endpoints(plan.services), plan.services)
         places = servers.all_placed(known, found)
@@ -174,7 +176,7 @@ class IngressProxy:
         )
 
     async def _attempt(self, plan: Plan) -> Attempt:
-        """The inner ports stay as other nodes know them."""
+        """Build an attempt that keeps the inner ports that other nodes already know."""
         settings = self._settings
         slices = await self._sources.registered(settings.node_name)
         known = {entry: port for each in slices.values() for entry, port in entries(each).items()}
@@ -184,7 +186,7 @@ class IngressProxy:
         )
 
     async def _follow(self, places: Mapping[ServicePort, Places]) -> bool:
-        """Tell HAProxy of other endpoints. False if it has to be loaded anew."""
+        """Update HAProxy's endpoints at runtime. Return False if a reload is needed."""
         assert self._loaded is not None
         before = self._loaded.places
         commands = [
@@ -199,13 +201,13 @@ class IngressProxy:
             await self._haproxy.tell(commands)
             return await self._haproxy.process() is not None
         except (Refused, OSError) as error:
-            log.warning("HAProxy is loaded anew: %s", error)
+            log.warning("failed to update HAProxy at runtime, reloading it: %s", error)
             return False
 
     async def _load(
         self, wanted: object, attempt: Attempt, places: Mapping[ServicePort, Places]
     ) -> None:
-        """Without the parts that it refuses, if it says which these are."""
+        """Load a configuration, leaving out any parts that HAProxy identifies as invalid."""
         self._refusal = ""
         while True:
             try:
@@ -245,7 +247,7 @@ class IngressProxy:
         self._problems.replace("plan", problems)
 
     async def _register(self) -> None:
-        """With each Service in front, once there is one, and again if somebody has deleted it."""
+        """Write the node's slice for each front Service, and recreate it if it was deleted."""
         known = await self._sources.registered(self._settings.node_name)
         for address in ip_families.each(self._settings.address):
             answered = self._loaded.attempt.answered(address) if self._loaded else {}
@@ -258,7 +260,7 @@ class IngressProxy:
                     await self._write(wanted, known)
 
     async def _write(self, wanted: Object, known: Collection[str]) -> None:
-        """`known`: the names of those that are there."""
+        """Apply a slice if it changed or is not among the existing slices in `known`."""
         assert self._client is not None
         name = wanted["metadata"]["name"]
         if wanted == self._registered.get(name) and name in known:
@@ -268,7 +270,7 @@ class IngressProxy:
         self._registered[name] = wanted
 
     async def stop(self) -> None:
-        """HAProxy goes on."""
+        """Stop the component. HAProxy keeps running."""
         await self._tasks.stop()
         if self._client is not None:
             await self._sources.stop()
@@ -277,6 +279,6 @@ class IngressProxy:
             await self._client.close()
 
     async def health(self) -> Health:
-        """Nodes are ready without it."""
+        """Always report ready, because a node works without ingress."""
         served = len(self._loaded.attempt.plan.routes) if self._loaded else 0
         return Health(True, self._problem, {"ingress_routes": served})

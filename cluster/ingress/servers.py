@@ -1,4 +1,4 @@
-"""Endpoints in places: HAProxy is told of a change in a place without a reload. Pure."""
+"""Assigns endpoints to HAProxy server slots, which can change without a reload. Pure."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from cluster.machinery.endpoints import Backend as Endpoint
 from cluster.machinery.ip_families import host_port
 
 Places = tuple[Endpoint | None, ...]
-"""The servers of a Service's port, some of them free."""
+"""The server slots of a Service port. Free slots are None."""
 _FEWEST = 4
 SERVERS_MAX = 20_000
 """Per namespace. Each backend has its own copy of its Service's endpoints."""
 
 
 def placed(known: Places, wanted: Sequence[Endpoint]) -> Places:
-    """Each endpoint stays where it is; there are more places when they are needed."""
+    """Assign endpoints to slots. Existing endpoints keep theirs, and slots grow as needed."""
     before, after = set(known), set(wanted)
     new = iter([each for each in wanted if each not in before])
     kept = [each if each in after else next(new, None) for each in known]
@@ -50,12 +50,12 @@ def all_placed(
 
 
 def emptied(known: Mapping[ServicePort, Places]) -> dict[ServicePort, Places]:
-    """As many places, all free: HAProxy has to be loaded anew when these are others."""
+    """Return the same slots, all free. HAProxy must be reloaded when this result changes."""
     return {port: (None,) * len(places) for port, places in known.items()}
 
 
 def changes(backend: str, old: Places, new: Places) -> Iterator[str]:
-    """Commands for places that are as many as before. Who left gets no new requests."""
+    """Yield the runtime commands for changed slots. Removed endpoints get no new requests."""
     for number, (before, after) in enumerate(zip(old, new, strict=True), 1):
         server = f"set server {backend}/{name(number)}"
         if after is None and before is not None:
@@ -66,7 +66,7 @@ def changes(backend: str, old: Places, new: Places) -> Iterator[str]:
 
 
 def lines(places: Places) -> Iterator[str]:
-    """Of the configuration."""
+    """Yield the `server` lines of the configuration."""
     for number, endpoint in enumerate(places, 1):
         where = host_port(endpoint.host, endpoint.port) if endpoint else "0.0.0.0:0 disabled"
         yield f"server {name(number)} {where}"

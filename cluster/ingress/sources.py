@@ -1,4 +1,4 @@
-"""Follows the objects that a plan is made of; those that no plan needs yet are not followed."""
+"""Watches the objects that a plan is built from, starting each watch only when needed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ INGRESSES, CLASSES = "ingresses.networking.k8s.io", "ingressclasses.networking.k
 
 
 class Sources:
-    """`changed` is called whenever the plan or its endpoints may be others."""
+    """Builds plans, and calls `changed` whenever the plan or its endpoints may have changed."""
 
     def __init__(self, client: Client, changed: Callable[[], None], *, sees_clients: bool) -> None:
         self._sees_clients = sees_clients
@@ -32,7 +32,7 @@ class Sources:
         self._followed: dict[str, Informer] = {}
         self._plan, self._outdated = Plan(), True
         self.served: list[Object] = []
-        """The objects that the last plan was made of: whom its problems are told."""
+        """The objects behind the last plan, which receive its problems as events."""
         self.owners: dict[Owner, Object] = {}
         """The Ingresses, Gateways and HTTPRoutes of the last plan."""
         self.problems: list[Problem] = []
@@ -41,7 +41,7 @@ class Sources:
         """Why objects respond with 503, where only a node can know that."""
 
     async def plan(self) -> Plan:
-        """The same object while only endpoints change, which they do most."""
+        """Return the plan. It is the same object as long as only endpoints change."""
         if self._outdated:
             self._outdated = False
             try:
@@ -117,7 +117,7 @@ class Sources:
         return found
 
     async def registered(self, node: str) -> dict[str, Object]:
-        """The slices of a node, by their names."""
+        """Return a node's slices by name."""
         slices = await self._follow(SLICES)
         slices.add_index("nodes", registration.index)
         found = slices.by_index("nodes", registration.ALL)

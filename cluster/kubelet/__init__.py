@@ -1,6 +1,6 @@
-"""The node agent: makes the pods bound to this node real and tells the API server about them.
+"""The kubelet. It runs the pods that are bound to its node and reports their status.
 
-Belongs here: pod life cycle (pure: `pod_worker`, `pod_status`), probes, volumes, environment,
-logs, the kubelet's HTTPS server, node registration. How a container runs is `runtimes`' matter.
-Does not belong here: Services and DNS (`cluster.proxy`, `cluster.dns`) and placement.
+This package holds the pod lifecycle (pure: `pod_worker`, `pod_status`), probes, volumes,
+environment, logs, the HTTPS server and node registration. `runtimes` runs the containers. Services
+and DNS are in `cluster.proxy` and `cluster.dns`.
 """

@@ -1,4 +1,4 @@
-"""Checks whether this machine and its runtime support what a pod asks for."""
+"""Checks whether this host and its runtime support the features that a pod requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _APP_ARMOR = "/sys/module/apparmor/parameters/enabled"
 
 
 def has_app_armor(path: str = _APP_ARMOR) -> bool:
-    """Whether the kernel enforces its profiles."""
+    """Whether the kernel enforces AppArmor profiles."""
     try:
         with open(path, encoding="utf-8") as file:
             return file.read().startswith("Y")
@@ -28,7 +28,7 @@ def refusal(
     app_armor: bool,
     unsafe_sysctls: Sequence[str] | None = None,
 ) -> Refusal | None:
-    """(reason, message) in upstream's words. `unsafe_sysctls`: see `sysctls.forbidden`."""
+    """Return upstream's (reason, message), or None. For `unsafe_sysctls`, see `sysctls`."""
     spec = pod["spec"]
     shared = spec.get("securityContext") or {}
     if ((spec.get("os") or {}).get("name") or "linux") != "linux":
@@ -45,7 +45,7 @@ def refusal(
 
 
 def _has_own_profile(spec: Object) -> bool:
-    """The runtime's default one is nothing on a machine without AppArmor."""
+    """Whether the pod uses a Localhost profile. RuntimeDefault works without AppArmor."""
     containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     contexts = ((holder.get("securityContext") or {}) for holder in (spec, *containers))
     return any((c.get("appArmorProfile") or {}).get("type") == "Localhost" for c in contexts)

@@ -1,4 +1,4 @@
-"""Admission of a pod to this node: resources, taints, ports, affinity. Pure."""
+"""Kubelet admission checks for resources, taints, ports and affinity. Pure."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
 
 Refusal = tuple[str, str]
-"""The reason and the message that the pod's status gets."""
+"""The reason and the message for the pod's status."""
 
 NODE_AFFINITY = "NodeAffinity"
 
 
 def requests(pod: Object) -> dict[str, int]:
-    """Milli-CPU and whole units of what the pod asks for: containers, or its largest init step."""
+    """Return a pod's effective requests, with cpu in millicores and the rest in whole units."""
     spec = pod["spec"]
     running = _sum(_of(pod, container) for container in spec.get("containers") or ())
     largest: dict[str, int] = {}
@@ -29,12 +29,12 @@ def requests(pod: Object) -> dict[str, int]:
             largest = {k: max(largest.get(k, 0), step.get(k, 0)) for k in {*largest, *step}}
     names = {*running, *largest}
     needed = {name: max(running.get(name, 0), largest.get(name, 0)) for name in names}
-    needed |= amounts((spec.get("resources") or {}).get("requests") or {})  # of the pod as a whole
+    needed |= amounts((spec.get("resources") or {}).get("requests") or {})  # Pod-level requests.
     return _sum([needed, amounts(spec.get("overhead") or {})])
 
 
 def _of(pod: Object, container: Object) -> dict[str, int]:
-    """Devices that are the scheduler's to give are no resources of the node."""
+    """Return a container's requests, without extended resources that DRA provides."""
     wanted = amounts((container.get("resources") or {}).get("requests") or {})
     for resource, _ in claims.extended(pod, container):
         wanted.pop(resource, None)
@@ -57,7 +57,7 @@ def _sum(parts: Iterable[Mapping[str, int]]) -> dict[str, int]:
 
 
 def together(pods: Iterable[Mapping[str, int]]) -> dict[str, int]:
-    """What pods with these requests take of a node, the number of them too."""
+    """Sum the requests of several pods, including the `pods` resource."""
     pods = list(pods)
     return _sum([*pods, {"pods": len(pods)}])
 
@@ -69,7 +69,7 @@ def refusal(
     used: Mapping[str, int],
     ports: Iterable[Port],
 ) -> Refusal | None:
-    """Why the pod cannot run on the node beside what is `used`, and who has these host ports."""
+    """Return why the pod cannot run on the node, given the resources and host ports in use."""
     return (
         _crowded(pod, capacity, used)
         or _unsuited(pod, node)
@@ -79,7 +79,7 @@ def refusal(
 
 
 def _crowded(pod: Object, capacity: Mapping[str, int], used: Mapping[str, int]) -> Refusal | None:
-    """Extended resources that the node does not have at all are not its own to give."""
+    """Check for free resources. Extended resources that the node lacks may come from DRA."""
     wanted = requests(pod) | {"pods": 1}
     for name, amount in sorted(wanted.items()):
         if name not in capacity and may_be_devices(name):
@@ -107,7 +107,7 @@ def _without_ports(pod: Object, taken: Iterable[Port]) -> Refusal | None:
 
 
 def _untolerated(pod: Object, node: Object) -> Refusal | None:
-    """Of taints only those that would end the pod; others are the scheduler's."""
+    """Check NoExecute taints. Other taints only matter to the scheduler."""
     tolerations = pod["spec"].get("tolerations") or ()
     if not node_matching.untolerated(tolerations, node, ("NoExecute",)):
         return None
@@ -121,7 +121,7 @@ def _failed(predicate: str, why: str) -> Refusal:
 def resize_refusal(
     pod: Object, used: Mapping[str, int], capacity: Mapping[str, int]
 ) -> Refusal | None:
-    """Why a pod that is here cannot have what it asks for: never, or not now. As KEP-1287."""
+    """Return why a resize is infeasible or deferred (KEP-1287), or None."""
     wanted = requests(pod)
     for name in ("cpu", "memory"):
         amount, whole = wanted.get(name, 0), capacity.get(name, 0)

@@ -1,6 +1,6 @@
-"""Authenticates clients of the kubelet by certificate, or by token through a TokenReview.
+"""Authenticates kubelet clients by certificate, or by token through a TokenReview.
 
-Answers about tokens are kept for a while, as upstream's webhook mode does.
+Token results are cached briefly, as in upstream's webhook mode.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from cluster.kubelet.http_server import Request
 from cluster.machinery.resources import find
 
 User = tuple[str, tuple[str, ...]]
-"""Name and groups."""
+"""A user name and its groups."""
 
 KEPT_S = 120.0
 REMEMBERED = 1024
@@ -23,7 +23,7 @@ REVIEWS = find("authentication.k8s.io/v1/tokenreviews")
 
 
 class Unauthenticated(Exception):
-    """Neither a certificate nor a token that is known."""
+    """The request has neither a client certificate nor a valid token."""
 
 
 class DelegatedAuthentication:
@@ -32,7 +32,7 @@ class DelegatedAuthentication:
         self._known: dict[bytes, tuple[float, User | None]] = {}
 
     async def who(self, request: Request) -> User:
-        """Raises Unauthenticated; ApiError or ClientError if the API server does not say."""
+        """Identify the client. Raises Unauthenticated, ApiError or ClientError."""
         if request.peer:
             return identity(request.peer)
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
@@ -66,7 +66,7 @@ class DelegatedAuthentication:
 
 
 def identity(certificate: Mapping[str, Any]) -> User:
-    """(common name, organisations) of a certificate in `ssl.getpeercert` form."""
+    """Return the common name and organizations of a certificate from `ssl.getpeercert`."""
     pairs = [pair for relative in certificate.get("subject", ()) for pair in relative]
     names = [value for key, value in pairs if key == "commonName"]
     groups = tuple(value for key, value in pairs if key == "organizationName")

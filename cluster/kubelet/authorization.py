@@ -1,6 +1,6 @@
-"""Authorizes clients of the kubelet through a SubjectAccessReview, as upstream's webhook mode.
+"""Authorizes kubelet clients through a SubjectAccessReview, like upstream's webhook mode.
 
-A certificate of the cluster's authority says who asks and nothing more: users have such too.
+A certificate from the cluster CA only proves identity, since ordinary users have them too.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ REMEMBERED = 1024
 SUBRESOURCES = {"stats": ("stats",), "metrics": ("metrics",), "logs": ("log",),
                 "pods": ("pods", "proxy"), "runningpods": ("pods", "proxy"),
                 "healthz": ("healthz", "proxy"), "configz": ("configz", "proxy")}  # fmt: skip
-"""By the first part of the path: a right to any of these is enough."""
+"""The node subresources by first path segment. Access to any one of them is enough."""
 COMMANDS = ("exec", "attach", "run", "portForward")
 REVIEWS = find("authorization.k8s.io/v1/subjectaccessreviews")
 
 
 class DelegatedAuthorization:
-    """Answers are kept for a while. Raises ApiError or ClientError if there is none."""
+    """Caches decisions briefly. Raises ApiError or ClientError if the review fails."""
 
     def __init__(self, client: Client, seams: Seams, node_name: str) -> None:
         self._client, self._clock, self._node_name = client, seams.clock, node_name
@@ -31,10 +31,7 @@ class DelegatedAuthorization:
         self._known: dict[tuple[str, tuple[str, ...], str, str], tuple[float, bool]] = {}
 
     async def may(self, request: Request) -> bool:
-        """A verb on nodes/SUBRESOURCE of this node, by the first part of the path.
-
-        Raises Unauthenticated if it is not known who asks.
-        """
+        """Whether the client may access this node's subresource. Raises Unauthenticated."""
         user, groups = await self._authentication.who(request)
         if MASTERS in groups:
             return True
@@ -70,8 +67,11 @@ class DelegatedAuthorization:
 
 
 def asked_for(request: Request) -> tuple[tuple[str, ...], str]:
-    """(subresources of nodes, verb). To run something is to create, whatever the method: a
-    WebSocket begins with a GET, and who may read must not be able to run commands."""
+    """Return the node subresources and the verb for a request.
+
+    Running a command always needs `create`. A WebSocket starts with a GET, and read access must not
+    allow running commands.
+    """
     first = request.path.strip("/").partition("/")[0]
     if first in COMMANDS:
         return ("proxy",), "create"

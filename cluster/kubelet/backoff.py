@@ -1,6 +1,6 @@
-"""Crash-loop back-off, pure: 10 s doubling to 300 s, forgotten after a quiet time of twice that.
+"""Crash-loop back-off: 10 s doubling up to 300 s, and reset after twice the maximum. Pure.
 
-The rules are those of upstream's kubelet (client-go flowcontrol.Backoff as doBackOff uses it).
+The rules are those of upstream's kubelet (doBackOff with client-go's flowcontrol.Backoff).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ class Limits:
 
 @dataclass(frozen=True)
 class Backoff:
-    """The delay after the last restart, and when that restart was (wall seconds)."""
+    """The current delay and the wall time of the last restart."""
 
     delay_s: float
     restarted_at_s: float
@@ -27,7 +27,7 @@ def _expired(backoff: Backoff, ended_at_s: float, limits: Limits) -> bool:
 
 
 def restart_at_s(backoff: Backoff | None, ended_at_s: float, limits: Limits) -> float:
-    """When a container that ended at `ended_at_s` may start again; the first time at once."""
+    """Return when a container that exited at `ended_at_s` may restart. The first is immediate."""
     if backoff is None or _expired(backoff, ended_at_s, limits):
         return ended_at_s
     return ended_at_s + backoff.delay_s
@@ -36,7 +36,7 @@ def restart_at_s(backoff: Backoff | None, ended_at_s: float, limits: Limits) -> 
 def after_restart(
     backoff: Backoff | None, ended_at_s: float, now_s: float, limits: Limits
 ) -> Backoff:
-    """What to remember about a restart at `now_s` of a container that ended at `ended_at_s`."""
+    """Return the back-off after restarting a container that exited at `ended_at_s`."""
     if backoff is None or _expired(backoff, ended_at_s, limits):
         return Backoff(limits.initial_s, now_s)
     return Backoff(min(backoff.delay_s * 2, limits.max_s), now_s)

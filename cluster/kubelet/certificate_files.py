@@ -1,7 +1,7 @@
-"""Files of a kubelet's rotated certificates, each replaced as a whole.
+"""Stores a kubelet's rotated certificates in files that are replaced atomically.
 
-The certificates that a node was started with are in files of their own, which whoever starts it
-writes anew: of the two, the one that is valid for longer is used.
+The node's initial certificates are separate files, which are rewritten whenever the node is
+started. Of the two, the certificate that expires later is used.
 """
 
 from __future__ import annotations
@@ -15,8 +15,7 @@ from cryptography import x509
 
 @dataclass(frozen=True)
 class Pair:
-    """Files of a certificate and its key (maybe the same one), and the times between which it is
-    valid, in seconds since the epoch."""
+    """The paths of a certificate and its key (possibly one file), and its validity in Unix time."""
 
     cert: str
     key: str
@@ -25,7 +24,7 @@ class Pair:
 
 
 def read(cert: str, key: str) -> Pair:
-    """Raises OSError, or ValueError for what is no certificate."""
+    """Read a certificate. Raises OSError, or ValueError if it is invalid."""
     with open(cert, "rb") as file:
         found = x509.load_pem_x509_certificate(file.read())
     begins, ends = found.not_valid_before_utc, found.not_valid_after_utc
@@ -37,14 +36,14 @@ def _seconds(when: datetime.datetime) -> float:
 
 
 class CertificateFile:
-    """FOLDER/NAME.pem beside the files that were there at the start."""
+    """A rotated certificate, stored as FOLDER/NAME.pem in addition to the initial files."""
 
     def __init__(self, folder: str, name: str, first_cert: str, first_key: str) -> None:
         self._folder, self._path = folder, os.path.join(folder, f"{name}.pem")
         self._first = (first_cert, first_key)
 
     def current(self) -> Pair:
-        """The one to use. Raises OSError and ValueError if not even the first can be read."""
+        """Return the pair to use. Raises OSError or ValueError if the initial one is unreadable."""
         first = read(*self._first)
         try:
             own = read(self._path, self._path)
@@ -53,7 +52,7 @@ class CertificateFile:
         return own if own.ends_s > first.ends_s else first
 
     def save(self, cert: bytes, key: bytes) -> Pair:
-        """Raises ValueError, and keeps what is there, for what is no certificate."""
+        """Store a new pair. Raises ValueError, and keeps the old pair, if it is invalid."""
         x509.load_pem_x509_certificate(cert)
         os.makedirs(self._folder, mode=0o700, exist_ok=True)
         new = f"{self._path}.new"

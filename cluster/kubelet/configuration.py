@@ -1,7 +1,7 @@
-"""Translates a KubeletConfiguration into the config of our kubelet. Pure.
+"""Translates a KubeletConfiguration into the kubelet's config. Pure.
 
-`shipLogs` and `shipMetrics` are ours: `{url, format, headers, ca, period_s}`. So is
-`imageCredentialProviders`: `{config, binDir}`.
+raykube adds the fields `shipLogs` and `shipMetrics` (`{url, format, headers, ca, period_s}`) and
+`imageCredentialProviders` (`{config, binDir}`).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ KIND = ("kubelet.config.k8s.io/v1beta1", "KubeletConfiguration")
 
 
 def _seconds(given: Any) -> float:
-    """A number, or Go's form of a duration."""
+    """Parse a number of seconds or a Go duration."""
     if isinstance(given, int | float):
         return float(given)
     try:
@@ -51,7 +51,7 @@ def _texts(values: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _checked(check: Callable[[Mapping[str, Any]], object]) -> Callable[[Any], Object]:
-    """What `check` has nothing against (ValueError), as it was given."""
+    """Return a converter that validates a value with `check` and leaves it unchanged."""
 
     def convert(values: Any) -> Object:
         check(values)
@@ -72,7 +72,7 @@ def _count(given: Any) -> str:
 
 
 def _backoff(given: Mapping[str, Any]) -> float:
-    """Of `crashLoopBackOff`."""
+    """Parse `crashLoopBackOff`."""
     if set(given) - {"maxContainerRestartPeriod"}:
         raise ValueError("it has maxContainerRestartPeriod only")
     return _seconds(given["maxContainerRestartPeriod"])
@@ -92,9 +92,9 @@ def _swap(given: Mapping[str, Any]) -> bool:
 
 
 def _providers(given: Mapping[str, Any]) -> Object:
-    """In upstream these are flags of the kubelet."""
+    """Parse `imageCredentialProviders`. Upstream uses kubelet flags for these settings."""
     if set(given) != {"config", "binDir"}:
-        raise ValueError("it has config (a file) and binDir (the folder of the programs)")
+        raise ValueError("it has config (a file) and binDir (the directory of the programs)")
     return {"config": os.path.abspath(given["config"]), "folder": os.path.abspath(given["binDir"])}
 
 
@@ -156,12 +156,13 @@ _ONLY: Mapping[str, tuple[Any, ...]] = {
     "topologyManagerScope": ("container", "pod"),
     "failSwapOn": (False,),
 }
-"""Fields that say what is so here anyway: no container has memory of its own, what is aligned is so
-for whole pods, and a node with swap is one like others."""
+"""Fields that accept only the values that describe raykube's fixed behaviour: no memory manager,
+pod-scoped topology alignment, and no failure on nodes with swap.
+"""
 
 
 def parse(given: Object) -> Object:
-    """Settings for `Kubelet`'s config. Raises ValueError for what is not there, or is wrong."""
+    """Return settings for `Kubelet`. Raises ValueError for unknown or invalid fields."""
     check_kind(given, KIND[1], KIND[:1])
     found: Object = {}
     for name, value in given.items():
@@ -189,14 +190,14 @@ def parse(given: Object) -> Object:
 
 
 async def page(config: Mapping[str, Any]) -> tuple[bytes, str]:
-    """`/configz`: what the node's kubelet has been told, in upstream's form."""
+    """Serve `/configz`: the kubelet's configuration in upstream's format."""
     told = {"apiVersion": KIND[0], "kind": KIND[1]}
     told |= {name: known[0] for name, known in _ONLY.items()} | tell(config)
     return json.dumps({"kubeletconfig": told}).encode(), "application/json"
 
 
 def tell(config: Mapping[str, Any]) -> Object:
-    """The KubeletConfiguration that these settings come from; without those that are not set."""
+    """Convert settings back to KubeletConfiguration fields, omitting unset ones."""
     found = {}
     for name, (key, convert) in _FIELDS.items():
         group, _, part = key.rpartition(".")
@@ -207,7 +208,7 @@ def tell(config: Mapping[str, Any]) -> Object:
 
 
 _SECRET = ("shipLogs", "shipMetrics")
-"""They may have passwords in their headers."""
+"""These fields may contain passwords in their headers."""
 _BACK: Mapping[Callable[[Any], Any], Callable[[Any], Any]] = {
     _seconds: lambda value: f"{value:g}s",
     _graces: lambda values: {signal: f"{value:g}s" for signal, value in values.items()},
@@ -220,6 +221,6 @@ _BACK: Mapping[Callable[[Any], Any], Callable[[Any], Any]] = {
 
 
 def _put(found: Object, key: str, value: Any) -> None:
-    """`group.name` is one of several settings that belong together."""
+    """Store a setting. The key `group.name` goes into a nested mapping."""
     group, _, name = key.rpartition(".")
     (found.setdefault(group, {}) if group else found)[name] = value

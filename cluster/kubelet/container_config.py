@@ -1,4 +1,4 @@
-"""Builds the runtime's specification of a container from the pod. Pure."""
+"""Builds the runtime's container and sandbox specs from a pod. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.machinery.meta import Object
 
 
 def log_folder(data_dir: str, pod: Object) -> str:
-    """Of a pod; its containers have folders in it."""
+    """Return a pod's log directory, which has a subdirectory per container."""
     metadata = pod["metadata"]
     name = f"{metadata.get('namespace', 'default')}_{metadata['name']}_{metadata['uid']}"
     return os.path.join(data_dir, "logs", "pods", name)
@@ -33,7 +33,7 @@ def sandbox(
     cgroup_parent: str = "",
     addresses: Sequence[str] = (),
 ) -> PodSandbox:
-    """What its containers share."""
+    """Build the spec of a pod's sandbox."""
     metadata, spec = pod["metadata"], pod["spec"]
     every = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     sysctls = (spec.get("securityContext") or {}).get("sysctls") or ()
@@ -70,7 +70,7 @@ def build(
     resources: Resources,
     target_id: str = "",
 ) -> ContainerSpec:
-    """Raises ConfigError."""
+    """Build a container's spec. Raises ConfigError."""
     security = container.get("securityContext") or {}
     capabilities = security.get("capabilities") or {}
     uid, gid, groups = identity(pod, container)
@@ -129,7 +129,7 @@ def app_armor(pod: Object, container: Object) -> AppArmor:
 
 
 def _profile(pod: Object, container: Object, field: str) -> tuple[str, ...]:
-    """Type and name, if one is given. The container's own wins over the pod's."""
+    """Return a profile's type and name, if set. The container's overrides the pod's."""
     for holder in (container, pod["spec"]):
         profile = (holder.get("securityContext") or {}).get(field)
         if profile:
@@ -138,7 +138,7 @@ def _profile(pod: Object, container: Object, field: str) -> tuple[str, ...]:
 
 
 def identity(pod: Object, container: Object) -> tuple[int | None, int | None, list[int]]:
-    """(uid, gid, supplementary groups); the container's own settings win over the pod's."""
+    """Return (uid, gid, supplementary groups). The container's settings override the pod's."""
     shared = pod["spec"].get("securityContext") or {}
     merged = shared | {
         key: value

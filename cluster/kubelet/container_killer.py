@@ -1,4 +1,4 @@
-"""Ends containers gracefully: preStop hook, SIGTERM, and SIGKILL when the time is over."""
+"""Stops containers gracefully: preStop hook, SIGTERM, then SIGKILL after the grace period."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _GRACE_AFTER_HOOK_S = 2.0
 
 
 class ContainerKiller:
-    """The killings under way in one pod. A later one counts only if it gives less time."""
+    """The container stops in progress in one pod. A later request can only shorten one."""
 
     def __init__(
         self, clock: Clock, runtime: Runtime, handlers: Handlers, on_done: Callable[[], None]
@@ -35,7 +35,7 @@ class ContainerKiller:
         return container_id in self._killing
 
     def kill(self, container_id: str, container: Object, pod_ip: str, grace_s: float) -> bool:
-        """Whether this is news; returns at once, and `on_done` follows at the end."""
+        """Start stopping a container, and return whether anything changed. `on_done` follows."""
         deadline = asyncio.get_running_loop().time() + grace_s
         known = self._killing.get(container_id)
         if known is not None:
@@ -71,4 +71,4 @@ class ContainerKiller:
             async with asyncio.timeout(grace_s):
                 await self._handlers.run(action, container, container_id, pod_ip)
         except (HandlerFailed, OSError, TimeoutError) as error:
-            log.info("preStop hook of container %s: %s", container["name"], error)
+            log.info("preStop hook of container %s failed: %s", container["name"], error)

@@ -1,4 +1,4 @@
-"""Starts one container: devices, sandbox, volumes, image, environment, then the runtime."""
+"""Starts one container: devices, sandbox, volumes, image, environment, and then the runtime."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ from cluster.kubelet.user_ranges import UsersExhausted
 from cluster.machinery.meta import Object
 
 Tell = Callable[[str, str, str, str], None]
-"""(type, reason, message, container) of an event about the pod."""
+"""Records a pod event: (type, reason, message, container)."""
 
 
 class NotYet(Exception):
-    """Something that a container needs is not there; an event has said what."""
+    """A dependency of the container is not ready. An event has been recorded."""
 
 
 class ContainerStarter:
-    """Of one pod. It calls `retry(container)` when a failed start may succeed now."""
+    """Starts a pod's containers. It calls `retry(container)` when a failed start may now work."""
 
     def __init__(
         self,
@@ -51,10 +51,10 @@ class ContainerStarter:
         self._warned = False
 
     async def start(self, pod: Object, container: Object, action: Start) -> str:
-        """The id of what runs now.
+        """Start a container and return its ID.
 
         Raises NotYet, ConfigError, ImageNotReady, AddressesExhausted, SandboxFailure,
-        RuntimeFailure, Stopped.
+        RuntimeFailure or Stopped.
         """
         handler = await runtime_classes.handler(self._node.client, pod)
         async with self._stopping.interrupts():
@@ -105,7 +105,7 @@ class ContainerStarter:
         return shared
 
     def _first_user(self, pod: Object, handler: str) -> int:
-        """The first user id of the pod's user namespace; 0 if it has none of its own."""
+        """Return the first host UID of the pod's user namespace, or 0 if it has none."""
         if pod["spec"].get("hostUsers") is not False:
             return 0
         if not self._node.runtime.maps_users(handler):
@@ -117,7 +117,7 @@ class ContainerStarter:
             raise SandboxFailure(str(error)) from error
 
     def _group(self, pod: Object) -> str:
-        """The pod's control group, made if need be; "" where the machine has none for us."""
+        """Create the pod's cgroup if needed and return it, or "" if the host offers no cgroups."""
         groups = self._node.groups
         try:
             return groups.set_up(pod) if groups is not None else ""
@@ -125,7 +125,7 @@ class ContainerStarter:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from error
 
     async def _find_image(self, pod: Object, container: Object, attempt: int) -> None:
-        """A pull that ends leads to a new try."""
+        """Make sure that the image is present. A finished pull triggers another start attempt."""
         name = container["name"]
 
         def secrets(names: Iterable[str]) -> Awaitable[Objects]:
@@ -152,7 +152,7 @@ class ContainerStarter:
                 allocatable=node.allocatable,
                 read=partial(node.volumes.read, pod),
             )
-        except ValueError as error:  # a field or quantity that the downward API lacks
+        except ValueError as error:  # The downward API does not have this field or quantity.
             raise ConfigError(str(error)) from error
         return container_config.build(
             pod,
@@ -167,7 +167,7 @@ class ContainerStarter:
         )
 
     def _target_id(self, container: Object, uid: str) -> str:
-        """Of the container whose processes an ephemeral one is to see; "" for none."""
+        """Return the ID of an ephemeral container's target container, or "" if it has none."""
         name = container.get("targetContainerName")
         found = self._node.runtime.containers(uid) if name else []
         running = [c for c in found if c.name == name and c.running]

@@ -1,4 +1,4 @@
-"""The downward API: fields and resources of a pod as text. Pure."""
+"""The downward API: formats a pod's fields and resources as text. Pure."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']*)'\]")
 
 
 class UnknownField(ValueError):
-    """A field path that the downward API does not offer."""
+    """A field path that the downward API does not support."""
 
 
 def field(pod: Object, path: str) -> str:
-    """`metadata.name`, `metadata.labels['a']`, `spec.nodeName`, `status.podIP`, ..."""
+    """Return a field such as `metadata.name`, `metadata.labels['a']` or `status.podIP`."""
     if match := _SUBSCRIPT.fullmatch(path):
         return str((pod["metadata"].get(match[1]) or {}).get(match[2], ""))
     if path in ("metadata.labels", "metadata.annotations"):
@@ -37,7 +37,7 @@ _FIELDS = {
 
 
 def _format_map(values: Mapping[str, str]) -> str:
-    """One `key="escaped value"` per line, sorted, as upstream's FormatMap."""
+    """Format a map as sorted `key="escaped value"` lines, like upstream's FormatMap."""
     escaped = {k: v.replace("\\", "\\\\").replace('"', '\\"') for k, v in values.items()}
     return "\n".join(
         f'{key}="{text}"'.replace("\n", "\\n") for key, text in sorted(escaped.items())
@@ -47,7 +47,7 @@ def _format_map(values: Mapping[str, str]) -> str:
 def resource(
     pod: Object, reference: Object, allocatable: Mapping[str, str], container: str = ""
 ) -> str:
-    """A resourceFieldRef as a whole number of its divisor, rounded up."""
+    """Return a resourceFieldRef's value in units of its divisor, rounded up."""
     name = reference.get("containerName") or container
     spec = next(
         c

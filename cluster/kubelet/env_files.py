@@ -1,6 +1,6 @@
-"""Files of environment variables that a volume holds: NAME='value' in lines, as shells read them.
+"""Parses environment files in volumes, with lines of the form NAME='value'. Pure.
 
-A value is what stands between single quotes, over several lines if need be. Pure.
+A value is the text between single quotes, and may span several lines.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _ASSIGNED = re.compile(
 
 
 def value_of(text: str, name: str) -> str:
-    """ "" if it is not there. Raises ValueError for the first line before it that is none."""
+    """Return a variable's value, or "". Raises ValueError for a malformed line before it."""
     text, at = text.replace("\r\n", "\n"), 0
     while at < len(text):
         found = _NOTHING.match(text, at) or _ASSIGNED.match(text, at)

@@ -1,4 +1,4 @@
-"""The environment of a container: services, envFrom, env with $(VAR) expansion. Pure."""
+"""Builds a container's environment from Services, envFrom and env. Pure."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _REFERENCE = re.compile(r"\$(\$|\([^)]*\))")
 
 
 class ConfigError(Exception):
-    """A container's description refers to something that is not there."""
+    """A container's spec refers to something that does not exist."""
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:
-    """`$(NAME)` is replaced where NAME is known; `$$` stands for one `$`."""
+    """Replace `$(NAME)` for known names, and `$$` with `$`."""
 
     def replace(match: re.Match[str]) -> str:
         if match[1] == "$":
@@ -29,7 +29,7 @@ def expand(text: str, values: Mapping[str, str]) -> str:
 
 
 def data_of(kind: str, obj: Object) -> dict[str, bytes]:
-    """The keys of a ConfigMap or Secret as bytes."""
+    """Return the data of a ConfigMap or Secret as bytes by key."""
     encoded = obj.get("data" if kind == "secrets" else "binaryData") or {}
     found = {key: base64.b64decode(value or "") for key, value in encoded.items()}
     if kind == "configmaps":
@@ -38,7 +38,7 @@ def data_of(kind: str, obj: Object) -> dict[str, bytes]:
 
 
 def references(container: Object) -> set[tuple[str, str]]:
-    """(resource, name) of every ConfigMap and Secret that the environment may need."""
+    """Return (resource, name) for every ConfigMap and Secret that the environment refers to."""
     found = set()
     for source in container.get("envFrom") or ():
         for field, resource in (("configMapRef", "configmaps"), ("secretRef", "secrets")):
@@ -64,8 +64,11 @@ def build(
     allocatable: Mapping[str, str] | None = None,
     read: Callable[[str, str], str] | None = None,
 ) -> dict[str, str]:
-    """All variables. `objects`: what `references` asked for; `read(volume, path)`: a file of one
-    of the pod's volumes. Raises ConfigError."""
+    """Return all variables of a container. Raises ConfigError.
+
+    `objects` holds the objects that `references` named, and `read(volume, path)` reads a file in
+    one of the pod's volumes.
+    """
     linked = pod["spec"].get("enableServiceLinks", True) is not False
     values = service_variables(pod["metadata"].get("namespace", "default"), services, linked)
     for source in container.get("envFrom") or ():
@@ -153,7 +156,7 @@ def _from_key(
 
 
 def service_variables(namespace: str, services: Iterable[Object], linked: bool) -> dict[str, str]:
-    """`NAME_SERVICE_HOST` and the like; only the API server's when links are switched off."""
+    """Return `NAME_SERVICE_HOST` and similar. Without links, only the API server's are set."""
     values: dict[str, str] = {}
     for service in services:
         metadata, spec = service["metadata"], service["spec"]

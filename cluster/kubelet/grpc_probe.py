@@ -1,4 +1,4 @@
-"""The probe of kind grpc: grpc.health.v1.Health/Check, without TLS, as upstream's kubelet asks."""
+"""The gRPC probe. Like upstream's, it calls grpc.health.v1.Health/Check without TLS."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ _STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
 class NotServing(Exception):
-    """It answered something else, or not at all; the message says what."""
+    """The service returned another status or did not respond."""
 
 
 async def check(host: str, port: int, service: str = "", timeout_s: float = 1.0) -> None:
-    """Returns if the service is SERVING. Raises NotServing."""
-    import grpc  # most pods have no such probe
+    """Raise NotServing unless the service reports SERVING."""
+    import grpc  # Most pods have no gRPC probe.
     from grpc import aio
 
     async with aio.insecure_channel(f"{host}:{port}") as channel:
@@ -32,11 +32,11 @@ async def check(host: str, port: int, service: str = "", timeout_s: float = 1.0)
 
 
 def request(service: str) -> bytes:
-    """HealthCheckRequest{service} in protobuf."""
+    """Encode a HealthCheckRequest."""
     return delimited(1, service.encode()) if service else b""
 
 
 def status(answer: bytes) -> str:
-    """Of a HealthCheckResponse: its only field is an enumeration, left out for UNKNOWN."""
+    """Decode a HealthCheckResponse. Its only field is omitted for UNKNOWN."""
     number = answer[1] if answer[:1] == b"\x08" and len(answer) > 1 else 0
     return _STATUSES[number] if number < len(_STATUSES) else str(number)

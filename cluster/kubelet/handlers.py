@@ -1,4 +1,4 @@
-"""Runs the actions that probes and hooks share: exec, httpGet, tcpSocket, grpc, sleep."""
+"""Runs the actions of probes and hooks: exec, httpGet, tcpSocket, grpc and sleep."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _HOOK_EXEC_TIMEOUT_S = 3600.0
 
 
 class HandlerFailed(Exception):
-    """The action was carried out and failed; the message is for the event."""
+    """The action ran and failed. The message goes into an event."""
 
 
 class Handlers:
@@ -28,8 +28,7 @@ class Handlers:
         pod_ip: str,
         timeout_s: float = _HOOK_EXEC_TIMEOUT_S,
     ) -> str:
-        """Returns if it succeeded: "", or a warning. Raises HandlerFailed, or OSError for what
-        cannot be reached."""
+        """Run an action and return a warning or "". Raises HandlerFailed or OSError."""
         if handler.get("exec"):
             await self._exec(handler["exec"], container_id, timeout_s)
         elif handler.get("httpGet"):
@@ -83,7 +82,7 @@ class Handlers:
 
 
 def port_number(port: int | str, container: Object) -> int:
-    """A number, or the name of one of the container's ports."""
+    """Resolve a port number or the name of one of the container's ports."""
     if isinstance(port, int) or port.isdigit():
         return int(port)
     for entry in container.get("ports") or ():

@@ -1,4 +1,4 @@
-"""One HTTP request, for httpGet probes, hooks and shipped logs; a TCP connect for tcpSocket."""
+"""Single HTTP requests for probes, hooks and log shipping, and TCP connects for probes."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ async def get(
     https: bool = False,
     headers: Iterable[tuple[str, str]] = (),
 ) -> tuple[int, bytes]:
-    """(status, start of the body). Raises OSError. The server's certificate is not checked.
+    """Send a GET and return the status and the start of the body. Raises OSError.
 
-    Redirects to the same host are followed; one to another host is the answer.
+    The server's certificate is not verified. Only redirects to the same host are followed.
     """
     url = f"{'https' if https else 'http'}://{ip_families.host_port(host, port)}{path}"
     for _ in range(_REDIRECTS_MAX):
@@ -44,7 +44,7 @@ async def get(
 
 
 def port_and_path(url: SplitResult) -> tuple[int, str]:
-    """What a request to the URL names; the usual port where the URL has none."""
+    """Return a URL's port, or its scheme's default, and its path with the query."""
     query = f"?{url.query}" if url.query else ""
     return url.port or _PORTS[url.scheme], (url.path or "/") + query
 
@@ -65,7 +65,7 @@ async def request(
     headers: Iterable[tuple[str, str]] = (),
     tls: ssl.SSLContext | None = None,
 ) -> tuple[int, Mapping[str, str], bytes]:
-    """(status, headers, start of the body), on a connection of its own. Raises OSError."""
+    """Return (status, headers, start of the body) from a new connection. Raises OSError."""
     data = _request(method, ip_families.host_port(host, port), path, headers, body)
     _, connection = await network.connect(
         host, port, Connection, tls=tls, server_name=host if tls else None
@@ -101,6 +101,6 @@ async def _start_of_body(connection: Connection) -> bytes:
 
 
 async def tcp_connect(network: Network, host: str, port: int) -> None:
-    """Raises OSError unless the connection is accepted."""
+    """Raise OSError unless a connection is accepted."""
     transport, _ = await network.connect(host, port, asyncio.Protocol)
     transport.abort()

@@ -1,4 +1,4 @@
-"""What the kubelet's handlers get and answer: streamed bodies and upgrades, on `cluster.http`."""
+"""The request and response types of the kubelet's handlers, on top of `cluster.http`."""
 
 from __future__ import annotations
 
@@ -20,21 +20,23 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Request:
-    """`query` has the last value of each parameter, `values` all of them; header names are in
-    lower case, and those that came several times are joined with commas."""
+    """A request. `query` has the last value of each parameter, and `values` has all of them.
+
+    Header names are in lower case, and repeated headers are joined with commas.
+    """
 
     method: str
     path: str
     query: dict[str, str]
     peer: Mapping[str, Any] | None = None
-    """The client's certificate, as `ssl.getpeercert` tells it."""
+    """The client certificate, as `ssl.getpeercert` returns it."""
     headers: Mapping[str, str] = field(default_factory=dict)
     values: Mapping[str, list[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
 class Response:
-    """`body` is sent in chunks as it comes."""
+    """A response whose `body` is streamed in chunks."""
 
     status: int
     body: AsyncIterator[bytes]
@@ -44,7 +46,7 @@ class Response:
 
 @dataclass(frozen=True)
 class Upgrade:
-    """Another protocol takes over: `run` has the connection, which is closed when it returns."""
+    """A protocol upgrade. `run` gets the connection, which is closed when it returns."""
 
     headers: Mapping[str, str]
     run: Callable[[Link], Awaitable[None]]
@@ -58,10 +60,10 @@ async def once(data: bytes) -> AsyncIterator[bytes]:
 
 
 class Answering:
-    """A handler for `HttpListener`. The client's leaving cancels the answer."""
+    """Adapts a handler to `HttpListener`, and cancels it when the client disconnects."""
 
     def __init__(self, handler: Handler, tasks: Tasks) -> None:
-        """`tasks` are told what fails."""
+        """Failures are reported to `tasks`."""
         self._handler, self._tasks = handler, tasks
 
     async def __call__(self, given: messages.Request) -> None:
@@ -82,14 +84,14 @@ class Answering:
             return Response(500, once(b"internal error\n"))
 
     async def _upgrade(self, given: messages.Request, answer: Upgrade) -> None:
-        """What runs on a link that is lost ends by itself, in order."""
+        """Run an upgraded protocol. It is not cancelled: it stops cleanly when the link closes."""
         assert given.take_over is not None
         link = None
         try:
             link = given.take_over(answer.headers)
             await answer.run(link)
         except (ConnectionError, TimeoutError) as error:
-            log.info("%s: the stream broke off: %r", given.path, error)
+            log.info("%s: the stream was interrupted: %r", given.path, error)
         except Exception as error:
             self._tasks.failed("kubelet stream", error, given.path)
         finally:
@@ -98,7 +100,7 @@ class Answering:
 
 
 async def _while_connected(request: messages.Request, work: Awaitable[T]) -> T | None:
-    """None if the client has left before the work was done."""
+    """Await `work`, or return None if the client disconnects first."""
     assert request.closed is not None
     async with alongside(work) as [task]:
         await asyncio.wait([task, request.closed], return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""The kubelet component: follows the pods bound to its node and gives each a runner."""
+"""The kubelet component. It watches the pods bound to its node and starts a runner for each."""
 
 from __future__ import annotations
 
@@ -181,7 +181,7 @@ class Kubelet:
         serving: CertificateFile | None,
         address: str,
     ) -> None:
-        """Renew both certificates in time, for as long as this kubelet runs."""
+        """Rotate the client and serving certificates for as long as this kubelet runs."""
 
         def as_client(pair: Pair) -> None:
             client.use_certificate(pair.cert, pair.key)
@@ -269,7 +269,9 @@ class Kubelet:
     def _images_of_volumes(
         self, data_dir: str, config: Config, events: EventRecorder
     ) -> ImageVolume:
-        """Container runtimes do not show the files of theirs: these are pulled by the node."""
+        """Set up image volumes. The node pulls them itself, as runtimes do not expose image
+        files.
+        """
         if self._images is not None and isinstance(images := self._runtime.images, LocalImages):
             return ImageVolume(images, self._images.access)
         own = local.from_config(config, data_dir, self._seams)
@@ -307,7 +309,7 @@ class Kubelet:
         return VolumeManager(data_dir, allocatable, plugins, client, self._node_now)
 
     def _drivers_changed(self) -> None:
-        """Of volumes or devices: pods may have waited for them, also to end."""
+        """Wake all pods after a volume or device driver changed, including terminating pods."""
         for runner in self._runners.values():
             runner.volumes_changed()
             runner.wake()
@@ -347,7 +349,7 @@ class Kubelet:
         return agent
 
     def _watch_resources(self, seams: Seams, config: Config, data_dir: str) -> None:
-        """What may end pods on the node's own account."""
+        """Set up the components that let the node itself stop pods."""
 
         async def report() -> None:
             await self._agent.report()
@@ -376,7 +378,7 @@ class Kubelet:
         return statics
 
     async def _make_room(self) -> None:
-        """On the disk: images that no container is of, containers that were replaced."""
+        """Free disk space by removing unused images and old container attempts."""
         for runner in list(self._runners.values()):
             await runner.drop_old_attempts(keep=1)
         if self._images is not None:
@@ -406,8 +408,8 @@ class Kubelet:
         self._tasks.keep("kubelet", self._begin, self._name)
 
     async def _begin(self) -> None:
-        """Pods are touched only once the API has said which there are."""
-        with contextlib.suppress(TimeoutError):  # pods do not wait for services for ever
+        """Start handling pods, but only after the API server has listed them."""
+        with contextlib.suppress(TimeoutError):  # Pods do not wait for Services indefinitely.
             await wait_for(self._services.synced(), _SHORT_WAIT_S)
         await self._pods.synced()
         known = {pod["metadata"]["uid"] for pod in self._pods.list()}
@@ -428,7 +430,7 @@ class Kubelet:
         return CpuEnforcement(self._seams.clock, node.runtime, pods, node.resources_of)
 
     def _here(self) -> set[str]:
-        """The pods of which this machine still has anything."""
+        """Return the UIDs of the pods that still have any state on this node."""
         on_disk = records.pod_uids(self._node.data_dir)
         groups = self._node.groups.uids() if self._node.groups is not None else ()
         devices = self._devices.uids()
@@ -439,13 +441,13 @@ class Kubelet:
         }
 
     def _end_orphan(self, uid: str) -> None:
-        """A pod that was deleted while no kubelet ran here: what is left of it is ended."""
+        """Clean up a pod that was deleted while no kubelet was running."""
         names = {c.name for c in self._runtime.containers(uid)}
         pod = {
             "metadata": {"name": "orphan", "namespace": "default", "uid": uid},
             "spec": {"containers": [{"name": name} for name in sorted(names)]},
         }
-        log.info("pod %s is not known to the API any more: ending it", uid)
+        log.info("pod %s no longer exists in the API: stopping it", uid)
         self._runners[uid] = PodRunner(self._node, pod, self._released)
         self._runners[uid].gone()
 
@@ -467,7 +469,7 @@ class Kubelet:
             self._tasks.run("pod admission", self._take(pod), meta.key(pod))
 
     def _is_done(self, pod: Object) -> bool:
-        """Whether the pod was ended and reclaimed here: only its finalizers keep the object."""
+        """Whether the pod is fully cleaned up here and only finalizers keep its object."""
         metadata = pod["metadata"]
         removed = metadata.get("deletionTimestamp") and not metadata.get(
             "deletionGracePeriodSeconds"
@@ -475,7 +477,7 @@ class Kubelet:
         return bool(removed) and metadata["uid"] not in self._here()
 
     async def _take(self, pod: Object) -> None:
-        """A pod that is new here runs if the node admits it, and it is still wanted by then."""
+        """Run a new pod if the node admits it and it still exists afterwards."""
         uid = pod["metadata"]["uid"]
         admitted = await self._admission.admits(pod)
         latest = self._pods.get(meta.key(pod))
@@ -501,7 +503,7 @@ class Kubelet:
     def _add_static(self, pod: Object) -> None:
         uid = pod["metadata"]["uid"]
         if uid in self._runners:
-            return  # it is ending, and comes again when it has ended
+            return  # It is terminating, and is added again once it has stopped.
         self._runners[uid] = PodRunner(
             self._node, pod, self._released, lambda: self._statics.mirror_of(uid)
         )
@@ -514,7 +516,7 @@ class Kubelet:
             runner.update(runner.pod | {"metadata": metadata})
 
     def _balance_groups(self) -> None:
-        """Once for all pods that come or go in one turn of the loop."""
+        """Schedule one update of the QoS cgroups for all pod changes in this loop iteration."""
         if self._node.groups is not None and not self._is_balancing:
             self._is_balancing = True
             asyncio.get_running_loop().call_soon(self._balance, self._node.groups)
@@ -527,14 +529,14 @@ class Kubelet:
         try:
             groups.balance(pods)
         except OSError as error:
-            log.warning("the shares of the pods' classes: %s", error)
+            log.warning("failed to update the CPU shares of the QoS classes: %s", error)
 
     def faults(self) -> dict[str, Fault]:
         """Return the faults that can be injected into pods: see `actors.injection`."""
         return self._pod_faults.faults() | self._link_faults.faults()
 
     def _refusal(self, pod: Object) -> Refusal | None:
-        """What speaks against every new pod, or against those of its kind."""
+        """Return why node pressure or a shutdown rejects a new pod, or None."""
         return self._evictions.refusal(pod) or self._shutdown.refusal
 
     def _wake(self, uid: str) -> None:
@@ -555,7 +557,7 @@ class Kubelet:
             self._add_static(static)
         self._balance_groups()
         for runner in self._runners.values():
-            runner.wake()  # what it could not have may be free now
+            runner.wake()  # Resources that it was waiting for may be free now.
         used = {r.pod["metadata"].get("namespace", "default") for r in self._runners.values()}
         self._tasks.run("references", self._node.references.keep_only(used))
 
@@ -588,7 +590,7 @@ class Kubelet:
         return None
 
     async def stop(self) -> None:
-        """The containers go on: the next kubelet on this data folder adopts them."""
+        """Stop the kubelet. Containers keep running, and the next kubelet adopts them."""
         await self._tasks.stop()
         await asyncio.gather(*(runner.stop() for runner in list(self._runners.values())))
         if node := getattr(self, "_node", None):
@@ -606,13 +608,13 @@ class Kubelet:
 
 
 def _certificate(folder: str, name: str, files: Mapping[str, Any]) -> CertificateFile | None:
-    """None where there is no certificate at all, or it is given as text."""
+    """Return the certificate's store, or None if it is not given as a file."""
     cert, key = str(files.get("cert") or ""), str(files.get("key") or "")
     return CertificateFile(folder, name, cert, key) if os.path.isfile(cert) else None
 
 
 def _with_current(files: Mapping[str, Any], kept: CertificateFile | None) -> dict[str, Any]:
-    """The client's config, with the certificate that expires last."""
+    """Return the client config with the certificate that expires last."""
     if kept is None:
         return dict(files)
     current = kept.current()

@@ -1,4 +1,4 @@
-"""`GET /logs/`: the node's log files, as kubelets serve those of /var/log."""
+"""Serves the node's log files at `GET /logs/`, as upstream's kubelet serves /var/log."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PIECE_BYTES = 1 << 16
 
 
 def answer(folder: str, path: str) -> Response:
-    """`path`: of the request. A folder is a page with links; nothing outside `folder` is served."""
+    """Serve a request path: a file, or links for a directory. Only `folder` is accessible."""
     root = Path(folder).resolve()
     found = Path(root, path.removeprefix(PREFIX)).resolve()
     if not found.is_relative_to(root) or not found.exists():
@@ -32,7 +32,7 @@ def _listing(folder: Path) -> bytes:
 
 
 async def _pieces(path: Path) -> AsyncIterator[bytes]:
-    """As much as there is now: a log grows while it is read."""
+    """Yield a file up to its current size, because a log keeps growing."""
     with path.open("rb") as file:
         left = os.fstat(file.fileno()).st_size
         while left > 0 and (piece := file.read(min(left, _PIECE_BYTES))):

@@ -1,4 +1,4 @@
-"""`/var/log/containers`: a link to the log of each container, as log collectors look for them."""
+"""Maintains the links in `/var/log/containers`, where log collectors look for container logs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.meta import Object
 
 
 def add(data_dir: str, pod: Object, container: str, container_id: str, log_path: str) -> None:
-    """The link is relative: it also leads to the log in a pod that has these folders mounted."""
+    """Add a relative link, which also works in a pod that mounts both directories."""
     if not os.path.exists(log_path):
         return
     folder = _folder(data_dir)
@@ -21,7 +21,7 @@ def add(data_dir: str, pod: Object, container: str, container_id: str, log_path:
 
 
 def tidy(data_dir: str, pod: Object) -> None:
-    """Remove the links of a pod whose logs are gone."""
+    """Remove a pod's links whose log files are gone."""
     with contextlib.suppress(FileNotFoundError):
         for link in _folder(data_dir).iterdir():
             if link.name.startswith(_prefix(pod)) and not link.exists():
@@ -33,6 +33,6 @@ def _folder(data_dir: str) -> Path:
 
 
 def _prefix(pod: Object) -> str:
-    """No name has a "_"."""
+    """Return the prefix of a pod's links. It is unambiguous because names contain no "_"."""
     metadata = pod["metadata"]
     return f"{metadata['name']}_{metadata.get('namespace', 'default')}_"

@@ -1,7 +1,7 @@
-"""`GET /logs/?query=SERVICE`: logs of services of the node, as upstream's NodeLogQuery.
+"""Serves node service logs at `GET /logs/?query=SERVICE`, like upstream's NodeLogQuery.
 
-The kubelet's own log is the file that its process writes. Other services are asked for in the
-machine's journal, then among the node's log files.
+The kubelet's own log is its process's log file. Other services are looked up in the host's journal,
+and then among the node's log files.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ _TEXT = "text/plain; charset=utf-8"
 
 @dataclass(frozen=True)
 class Query:
-    """`since_s` and `until_s` are wall times; `boot`: 0 is this start of the machine, -1 the one
-    before."""
+    """A log query. Times are wall times. `boot` is 0 for this boot and -1 for the previous one."""
 
     services: Sequence[str] = ()
     file: str = ""
@@ -44,7 +43,7 @@ class Query:
 
 
 def parse(values: Mapping[str, Sequence[str]]) -> Query:
-    """Raises ValueError."""
+    """Parse query parameters. Raises ValueError."""
     asked = [each for each in values.get("query") or () if each.strip()]
     last = {name: given[-1] for name, given in values.items() if given and given[-1]}
     files = [each for each in asked if "/" in each]
@@ -84,7 +83,7 @@ def _check(query: Query) -> None:
 
 
 async def answer(folder: str, values: Mapping[str, Sequence[str]]) -> Response:
-    """`folder`: of the node's log files."""
+    """Respond to a query. `folder` holds the node's log files."""
     try:
         query = parse(values)
     except ValueError as error:
@@ -109,7 +108,7 @@ def _paths(services: Sequence[str]) -> list[str]:
 
 
 def _own_log() -> str:
-    """Where this process writes its log; "" if that is no file."""
+    """Return the path of this process's log file, or "" if it has none."""
     handlers = logging.getLogger().handlers
     files = [h.baseFilename for h in handlers if isinstance(h, RotatingFileHandler)]
     return files[0] if files else ""
@@ -127,7 +126,7 @@ def _read(path: str, query: Query) -> list[bytes]:
 
 
 def select(lines: Iterable[bytes], query: Query) -> Iterator[bytes]:
-    """Lines begin with the local time; those that do not belong to the one before."""
+    """Filter lines. A line without a local timestamp continues the previous line."""
     since, until = _stamp(query.since_s), _stamp(query.until_s)
     wanted, is_in_time = regex.compile(query.pattern), since is None
     for line in lines:
@@ -142,7 +141,7 @@ def _stamp(at_s: float | None) -> bytes | None:
 
 
 def arguments(query: Query) -> list[str]:
-    """Of journalctl."""
+    """Return the journalctl arguments for a query."""
     found = ["--utc", "--no-pager", "--quiet", "--output=short-precise"]
     found += [f"--unit={name}" for name in query.services]
     for name, at_s in (("since", query.since_s), ("until", query.until_s)):
@@ -153,7 +152,7 @@ def arguments(query: Query) -> list[str]:
 
 
 async def _journal(query: Query) -> AsyncGenerator[bytes]:
-    """Nothing where there is no journal."""
+    """Yield the journal's output, or nothing if there is no journal."""
     command = ["journalctl", *arguments(query)]
     quiet = asyncio.subprocess.DEVNULL
     try:

@@ -1,4 +1,4 @@
-"""Reads the CRI logs of containers: tail, since, timestamps, limit, follow."""
+"""Reads containers' CRI logs, with tail, since, timestamps, limit and follow."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _GENERATIONS_MAX = 16
 
 @dataclass(frozen=True)
 class LogOptions:
-    """As PodLogOptions. `since_s` is a wall time, `stream` is "stdout", "stderr" or "" for both."""
+    """Like PodLogOptions. `since_s` is a wall time. `stream` is "stdout", "stderr" or "" (both)."""
 
     follow: bool = False
     tail_lines: int | None = None
@@ -29,9 +29,9 @@ class LogOptions:
 
 
 def text_of(entry: bytes, options: LogOptions, *, starts_line: bool = True) -> bytes:
-    """What a reader sees of one log entry; nothing if it is too old or malformed.
+    """Return the output for one log entry, or nothing if it is too old or malformed.
 
-    A long line is in several entries: only the first one shows its time.
+    A long line is split over several entries, and only the first one shows its timestamp.
     """
     parts = entry.rstrip(b"\n").split(b" ", 3)
     if len(parts) != 4:
@@ -47,7 +47,7 @@ def text_of(entry: bytes, options: LogOptions, *, starts_line: bool = True) -> b
 
 
 class _Lines:
-    """Remembers, for each stream, whether the next entry begins a line."""
+    """Tracks, for each stream, whether the next entry starts a line."""
 
     def __init__(self, options: LogOptions) -> None:
         self._options = options
@@ -68,7 +68,7 @@ def time_of(stamp: bytes) -> float:
 
 
 def tail_offset(path: str, lines: int) -> int:
-    """Where the last `lines` whole lines (F entries) begin."""
+    """Return the offset of the last `lines` complete lines (F entries)."""
     with open(path, "rb") as file:
         position = file.seek(0, os.SEEK_END)
         data = b""
@@ -84,7 +84,7 @@ def tail_offset(path: str, lines: int) -> int:
 
 
 def _offset_of_last(data: bytes, lines: int, *, whole: bool) -> int | None:
-    """None if `data` does not reach back far enough."""
+    """Find the offset in `data`, or return None if it does not go back far enough."""
     entries = data.splitlines(keepends=True)
     known = entries if whole else entries[1:]
     offset, found = len(data), 0
@@ -105,7 +105,7 @@ def _ends_line(entry: bytes) -> bool:
 async def read(
     path: str, options: LogOptions, clock: Clock, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    """Chunks of text. With `follow`, until the container has ended and all was read.
+    """Yield log text. With `follow`, continue until the container exits and all is read.
 
     Raises FileNotFoundError if there is no log.
     """
@@ -152,10 +152,10 @@ def _open(path: str) -> BinaryIO:
 
 
 def _newer(path: str, descriptor: int) -> BinaryIO | None:
-    """The file that the log went on in after this one; None if this is the one written to.
+    """Open the file that follows this one after a rotation, or return None if it is current.
 
-    It is opened at once: a moment later it may have another name. Nothing is written any more to
-    what has been rotated, so whoever asked first and reads then misses nothing.
+    It is opened immediately because it may be renamed. A rotated file is never written again, so a
+    caller that checks first and then reads misses nothing.
     """
     own = os.fstat(descriptor).st_ino
     newer: BinaryIO | None = None
@@ -171,20 +171,20 @@ def _newer(path: str, descriptor: int) -> BinaryIO | None:
         if discarded is not None:
             discarded.close()
         if is_own:
-            return None if gap else newer  # a gap: the files are being renamed just now
+            return None if gap else newer  # A gap means that a rotation is in progress.
         newer = file
-    return newer  # what came between is gone
+    return newer  # The files in between were deleted.
 
 
 def _generations(path: str) -> Iterator[str]:
-    """The log and what was rotated, from new to old."""
+    """Yield the paths of the log and its rotated files, newest first."""
     yield path
     for number in range(1, _GENERATIONS_MAX):
         yield f"{path}.{number}"
 
 
 def last_text(path: str, lines: int, size_bytes_max: int) -> str:
-    """The end of a log, for termination messages from logs; "" if there is none."""
+    """Return the end of a log for a termination message, or "" if there is none."""
     try:
         with open(path, "rb") as file:
             file.seek(tail_offset(path, lines))

@@ -1,4 +1,4 @@
-"""What this machine has and is, read from /proc and /etc."""
+"""Reads the host's capacity and identity from /proc and /etc."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery import quantity
 
 
 def capacity(config: Mapping[str, Any], data_dir: str) -> dict[str, str]:
-    """cpu, memory, pods, ephemeral-storage; what the config names wins over what is here."""
+    """Return cpu, memory, pods and ephemeral-storage. The config overrides detected values."""
     disk = shutil.disk_usage(data_dir)
     found = {
         "cpu": _processors(),
@@ -27,7 +27,7 @@ def capacity(config: Mapping[str, Any], data_dir: str) -> dict[str, str]:
 def allocatable(
     capacity: Mapping[str, str], reserved: Sequence[Mapping[str, Any]]
 ) -> dict[str, str]:
-    """Allocatable resources: the capacity less `reserved`. Pure."""
+    """Return the capacity minus `reserved`."""
     found = dict(capacity)
     for name, text in capacity.items():
         taken = sum(quantity.parse(part[name]) for part in reserved if name in part)
@@ -48,7 +48,7 @@ def _processors() -> str:
 
 
 def info() -> dict[str, Any]:
-    """The machine-specific part of nodeInfo."""
+    """Return the host-specific part of nodeInfo."""
     swap, _ = node_usage.swap()
     return ({"swap": {"capacity": swap}} if swap else {}) | {
         "machineID": _text("/etc/machine-id"),
@@ -69,5 +69,5 @@ def _text(path: str) -> str:
     try:
         with open(path, encoding="utf-8") as file:
             return file.read().strip()
-    except OSError:  # not on every machine, nor readable by everyone
+    except OSError:  # The file may be missing or unreadable.
         return ""

@@ -1,4 +1,4 @@
-"""What every pod of a node shares."""
+"""The node-wide state that all pod runners share."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from cluster.machinery.meta import Object
 
 @dataclass
 class Node:
-    """What every pod of a node shares."""
+    """The facilities of a node that its pods use."""
 
     name: str
     ips: Sequence[str]
@@ -51,21 +51,21 @@ class Node:
     services: Callable[[], Iterable[Object]]
     groups: PodGroups | None = None
     swap: Swap | None = None
-    """None: containers do not swap."""
+    """None if containers may not swap."""
     cpus: CpuManager | None = None
-    """None: all containers run on all processors."""
+    """None if all containers may run on all CPUs."""
     reservations: Reservations | None = None
     """None: the node does not share resources with Ray."""
     images: ImageManager | None = None
     refusal: Refusal = lambda _pod: None
-    """Why a running pod cannot get the resources that it requests now, if so."""
+    """Returns why a running pod cannot be resized now, or None."""
     unsafe_sysctls: Sequence[str] | None = None
-    """Those that pods may set, beside the safe ones; None: all that they have for themselves."""
+    """The unsafe sysctls that pods may set. None allows all namespaced sysctls."""
     terminations: Terminations = field(default_factory=Terminations)
     pod_times: PodTimes = field(default_factory=PodTimes)
 
     def resources_of(self, pod: Object, container: Object) -> Resources:
-        """What the kernel is to give a container and to enforce."""
+        """Return the resources that the kernel should enforce for a container."""
         found = resources.of_container(pod, container, self.allocatable, self.swap)
         if self.cpus is None:
             return found

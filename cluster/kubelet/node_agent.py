@@ -1,4 +1,4 @@
-"""Registers the node, keeps its status current and its lease renewed."""
+"""Registers the node, updates its status and renews its Lease."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ class NodeFacts:
     capacity: Mapping[str, str]
     runtime: str
     images: Callable[[], Awaitable[list[Object]]] | None = None
-    """Those on the node, as its status tells them."""
+    """Returns the node's images in the format of its status."""
     problem: Callable[[], str] = lambda: ""
-    """Why the node is not ready; "" if it is."""
+    """Returns why the node is not ready, or ""."""
     seen: Callable[[], Object] = dict
-    """The Node object as it was last seen."""
+    """Returns the last observed Node object."""
     allocatable: Mapping[str, str] = field(default_factory=dict)
     devices: Callable[[], tuple[Mapping[str, str], Mapping[str, str]]] = lambda: ({}, {})
     """The capacity and allocatable entries that change: by device plugins, and by Ray's tasks."""
     strict_groups: bool = False
     handlers: Sequence[Object] = ()
-    """What there is for RuntimeClasses, as its status tells it."""
+    """The runtime handlers for RuntimeClasses, in the format of the node's status."""
     is_external: bool = False
-    """Whether a cloud-controller-manager initialises the node."""
+    """Whether a cloud controller manager initializes the node."""
 
 
 class NodeAgent:
@@ -57,7 +57,7 @@ class NodeAgent:
         status_s: float,
         pressure: Callable[[], Collection[str]] = frozenset,
     ) -> None:
-        """`pressure`: the conditions that hold, asked for at each report."""
+        """`pressure` returns the active pressure conditions, and is called for each report."""
         self._pressure = pressure
         self._client = client
         self._seams = seams
@@ -89,16 +89,16 @@ class NodeAgent:
             try:
                 await work()
             except (ApiError, ClientError) as error:
-                log.warning("node %s: %s", self._facts.name, error)
+                log.warning("failed to update node %s: %s", self._facts.name, error)
                 wait_s = min(_RETRY_S, period_s)
             await self._seams.clock.sleep(wait_s)
 
     async def report(self) -> None:
-        """Now, and not at the next turn; what fails now is repeated then."""
+        """Update the status now. A failure is retried in the next regular update."""
         try:
             await self._post_status()
         except (ApiError, ClientError) as error:
-            log.warning("node %s: %s", self._facts.name, error)
+            log.warning("failed to update the status of node %s: %s", self._facts.name, error)
 
     async def _post_status(self) -> None:
         node = await self._registered_node()
@@ -131,7 +131,7 @@ class NodeAgent:
         self.registered.set()
 
     async def _tell_changes(self) -> None:
-        """At once: whether the node is ready, and what others say that it has."""
+        """Report immediately if readiness, devices or extended resources have changed."""
         if not self.registered.is_set():
             return
         facts, devices = self._facts, self._facts.devices()
@@ -144,9 +144,9 @@ class NodeAgent:
             await self._client.patch("nodes", self._facts.name, node_object.UNCORDON)
 
     async def _registered_node(self) -> Object:
-        """The Node object, created if missing.
+        """Return the Node object, creating it if needed.
 
-        Its labels are brought up to date once: from then on they are for its users to change.
+        Its labels are updated only once, so that users can change them afterwards.
         """
         facts = self._facts
         labels = node_object.labels(facts.name, facts.labels)

@@ -1,4 +1,4 @@
-"""The Node object of this machine: labels, capacity, addresses, conditions. Pure."""
+"""Builds the Node object: labels, capacity, addresses and conditions. Pure."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ def labels(node_name: str, more: Mapping[str, str]) -> dict[str, str]:
 
 
 def told_by_others(old: Object, own: Collection[str]) -> dict[str, str | None]:
-    """What the node has to give of extended resources that others wrote into its capacity.
+    """Return the allocatable amounts of extended resources that others added to the capacity.
 
-    None stands for those that are taken out of it again.
+    A resource that was removed from the capacity maps to None.
     """
     status = old.get("status") or {}
     capacity = status.get("capacity") or {}
@@ -51,7 +51,7 @@ def told_by_others(old: Object, own: Collection[str]) -> dict[str, str | None]:
 
 
 CORDONED_UNTIL = "raykube.dev/cordoned-until"
-"""An annotation: the node's kubelet takes the cordon away at that time."""
+"""An annotation with the time at which the kubelet uncordons its node."""
 
 
 UNCORDON: Object = {
@@ -66,7 +66,7 @@ def is_cordon_over(seen: Object, now_s: float) -> bool:
 
 
 def is_outdated(seen: Object, own: Collection[str]) -> bool:
-    """Whether others have changed the node's extended resources since its last report."""
+    """Whether others have changed the node's extended resources since the last report."""
     given = (seen.get("status") or {}).get("allocatable") or {}
     return any(given.get(name) != amount for name, amount in told_by_others(seen, own).items())
 
@@ -74,10 +74,10 @@ def is_outdated(seen: Object, own: Collection[str]) -> bool:
 def node(
     name: str, node_labels: Mapping[str, str], pod_cidr: str, *, external_ip: str = ""
 ) -> Object:
-    """The Node that a kubelet registers.
+    """Build the Node that a kubelet registers.
 
-    `external_ip`: its address, where a cloud-controller-manager has to initialise it, as with
-    upstream's --cloud-provider=external.
+    `external_ip` is set if a cloud controller manager must initialize it, as with upstream's
+    --cloud-provider=external.
     """
     made: Object = {
         "apiVersion": "v1",
@@ -92,7 +92,7 @@ def node(
 
 
 def pod_cidrs(ranges: str) -> Object:
-    """The fields of a Node for the ranges of its pods, one of each IP family."""
+    """Return the Node fields for its pod CIDRs, one per IP family."""
     listed = ip_families.each(ranges)
     return {"podCIDR": listed[0], "podCIDRs": listed}
 
@@ -113,10 +113,10 @@ def status(
     strict_groups: bool = False,
     handlers: Sequence[Object] = (),
 ) -> Object:
-    """The node's status, with the transition times of the `old` Node object.
+    """Build the node's status, keeping the transition times of the `old` Node.
 
-    `allocatable` is the capacity where nothing is reserved; `pressure` are the conditions that
-    hold; `problem` says why the node is not ready.
+    `allocatable` defaults to the capacity. `pressure` holds the active conditions, and `problem`
+    says why the node is not ready.
     """
     return {
         "addresses": [
@@ -137,7 +137,7 @@ def status(
             "operatingSystem": "linux",
             "kernelVersion": platform.release(),
             "kubeletVersion": GIT_VERSION,
-            "kubeProxyVersion": "",  # kubelets cannot know it
+            "kubeProxyVersion": "",  # The kubelet cannot know it.
             "containerRuntimeVersion": runtime,
             **info,
         },
@@ -146,14 +146,16 @@ def status(
 
 
 def handler(name: str, *, maps_users: bool, read_only_below: bool) -> Object:
-    """What the node's status tells of a handler for RuntimeClasses."""
+    """Build the status entry of a runtime handler."""
     features = {"recursiveReadOnlyMounts": read_only_below, "userNamespaces": maps_users}
     return {"name": name, "features": features}
 
 
 def all_addresses(own: Sequence[Object], old: Object) -> list[Object]:
-    """For a patch, which would else leave one address of each type. What a cloud has told of other
-    types stays."""
+    """Build a replacing patch of addresses, keeping other types that a cloud has set.
+
+    A merge would leave only one address of each type.
+    """
     types = {each["type"] for each in own}
     present = (old.get("status") or {}).get("addresses") or ()
     others = [each for each in present if each["type"] not in types]
@@ -183,7 +185,7 @@ def _conditions(old: Object, pressure: Collection[str], problem: str, now_s: flo
 
 
 def lease(name: str, node_uid: str, lease_s: float, now_s: float) -> Object:
-    """The heartbeat in kube-node-lease."""
+    """Build the node's heartbeat Lease in kube-node-lease."""
     owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node_uid}
     return {
         "apiVersion": "coordination.k8s.io/v1",

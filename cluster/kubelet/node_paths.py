@@ -1,7 +1,7 @@
-"""Where the folders of upstream's kubelet are on a node that shares its machine with others.
+"""Maps the standard kubelet directories to their location for a node on a shared host.
 
-Pods name them by hostPath, and CSI drivers and device plugins are told paths in them: each node
-has its own /var/lib/kubelet and its own container logs, all of them in its data folder.
+Pods refer to them through hostPath, and CSI drivers and device plugins receive paths in them. Each
+node has its own /var/lib/kubelet and container logs inside its data directory.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ class NodePaths:
             "/var/log/pods": os.path.join(data_dir, "logs", "pods"),
             "/var/log/containers": os.path.join(data_dir, "logs", "containers"),
         }
-        """By their names in pods, where they are on the machine."""
+        """The host path of each directory, by the path that pods use."""
 
     def on_machine(self, path: str) -> str:
-        """What a pod means by a path of its node."""
+        """Translate a node path, as a pod writes it, to the host."""
         return _moved(path, self._folders)
 
     def of_volume(self, path: str) -> tuple[str, bool]:
@@ -36,11 +36,11 @@ class NodePaths:
         return self.on_machine(path), False
 
     def in_pods(self, path: str) -> str:
-        """The name by which a driver in a pod knows a path of the machine."""
+        """Translate a host path to the path that a driver in a pod sees."""
         return _moved(path, {self._folders[KUBELET_ROOT]: KUBELET_ROOT})
 
     def below(self, path: str) -> dict[str, str]:
-        """Of the folders directly in `path`: their names, and where they are on the machine."""
+        """Return the host paths of the mapped directories directly inside `path`, by name."""
         found = self._folders.items()
         folder = os.path.normpath(path)
         return {os.path.basename(n): real for n, real in found if os.path.dirname(n) == folder}

@@ -1,7 +1,7 @@
-"""Graceful node shutdown: the pods end in time, the critical ones last, and the node says so.
+"""Graceful node shutdown: stops the pods in time, critical ones last, and reports it.
 
-Whoever is about to end the machine makes the file `shutdown` in the node's folder (a unit of
-systemd in its ExecStop, for instance). Without the file the node takes pods again.
+To start it, create the file `shutdown` in the node's directory, for example in a systemd unit's
+ExecStop. When the file is removed, the node accepts pods again.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _POLL_S, _STEP_S = 1.0, 0.05
 
 
 class NodeShutdown:
-    """`grace_s` is for all pods, the last `critical_s` of it for the critical ones alone."""
+    """Handles a shutdown within `grace_s`, of which the last `critical_s` is for critical pods."""
 
     def __init__(
         self,
@@ -44,12 +44,12 @@ class NodeShutdown:
 
     @property
     def problem(self) -> str:
-        """Why the node is not ready, or ""."""
+        """Return why the node is not ready, or ""."""
         return NOT_READY if self.is_on else ""
 
     @property
     def refusal(self) -> tuple[str, str] | None:
-        """(reason, message) for every pod that comes now."""
+        """The (reason, message) with which new pods are rejected, or None."""
         return REFUSAL if self.is_on else None
 
     def start(self) -> None:
@@ -67,7 +67,7 @@ class NodeShutdown:
             if wanted == self.is_on:
                 continue
             self.is_on = wanted
-            log.warning("the node %s", "is shutting down" if wanted else "takes pods again")
+            log.warning("the node %s", "is shutting down" if wanted else "accepts pods again")
             await self._on_change()
             if wanted:
                 await self._end_pods()
@@ -82,7 +82,7 @@ class NodeShutdown:
             await self._until_over(chosen, time_s)
 
     async def _until_over(self, chosen: Sequence[Endable], time_s: float) -> None:
-        """Wait `time_s` at most, and a moment for the last SIGKILL."""
+        """Wait for pods to stop, for at most `time_s` plus a moment for the final SIGKILL."""
         ends_s = self._seams.clock.now() + time_s + _POLL_S
         while not all(runner.is_over for runner in chosen):
             if self._seams.clock.now() > ends_s:

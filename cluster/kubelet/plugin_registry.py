@@ -1,8 +1,7 @@
-"""Registers the plugins whose sockets are in the node's registry folder, whatever they are for.
+"""Registers the plugins whose sockets are in the node's plugin registration directory.
 
-As upstream's plugin watcher: a socket there says (pluginregistration) of which type a plugin is,
-what its name is and where it listens. What the type is for decides whether it is taken, and the
-plugin is told.
+As with upstream's plugin watcher, each socket reports its plugin's type, name and endpoint. The
+handler for that type accepts or rejects the plugin, which is then notified.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _SERVICE = "/pluginregistration.Registration"
 
 @dataclass(frozen=True)
 class Plugin:
-    """As it presents itself. `socket` is that in the registry folder, `endpoint` its service."""
+    """A plugin's own description. `socket` is for registration, and `endpoint` for its service."""
 
     type: str
     name: str
@@ -41,28 +40,28 @@ class Plugin:
     versions: tuple[str, ...]
     socket: Socket
     seen: Callable[[str], str]
-    """Where the plugin finds a path of the node: it may be in a pod."""
+    """Translates a host path to the plugin's view, because it may run in a pod."""
 
 
 class PluginRefused(Exception):
-    """The plugin cannot be used; it is told why, and asked again."""
+    """The plugin was rejected. It is notified of the reason, and retried later."""
 
 
 class PluginHandler(Protocol):
-    """What looks after plugins of one type."""
+    """The handler for plugins of one type."""
 
     async def add(self, plugin: Plugin) -> None:
-        """Raises PluginRefused, ApiError, ClientError."""
+        """Register a plugin. Raises PluginRefused, ApiError or ClientError."""
 
     async def remove(self, plugin: Plugin) -> None:
-        """Its socket is gone. Raises ApiError, ClientError; it is forgotten nevertheless."""
+        """Deregister a plugin whose socket is gone. It is removed even if this raises."""
 
 
 class PluginRegistry:
     def __init__(
         self, clock: Clock, paths: NodePaths, handlers: Mapping[str, PluginHandler]
     ) -> None:
-        """`handlers` by type, such as CSIPlugin."""
+        """`handlers` is keyed by plugin type, such as CSIPlugin."""
         self._clock, self._paths, self._handlers = clock, paths, handlers
         self._folder = paths.on_machine(f"{KUBELET_ROOT}/plugins_registry")
         self._plugins: dict[Socket, Plugin] = {}
@@ -77,7 +76,7 @@ class PluginRegistry:
         await self._tasks.stop()
 
     async def _run(self) -> None:
-        """A look each second: plugins come and go rarely, and a folder is read in microseconds."""
+        """Poll every second. Plugins rarely change, and listing a directory is very cheap."""
         while True:
             found = sockets.listed(self._folder)
             for socket in self._plugins.keys() - found:
@@ -91,10 +90,10 @@ class PluginRegistry:
         try:
             await self._handlers[plugin.type].remove(plugin)
         except (ApiError, ClientError) as error:
-            log.warning("plugin %s is gone: %s", plugin.name, error)
+            log.warning("failed to deregister plugin %s: %s", plugin.name, error)
 
     async def _register(self, socket: Socket) -> None:
-        """None waits for another, which may hang."""
+        """Register one plugin in its own task, so that a hanging plugin blocks no other."""
         from cluster.csi.channel import CallFailed, Channel
 
         try:
@@ -104,7 +103,7 @@ class PluginRegistry:
             finally:
                 await registrar.close()
         except (ApiError, ClientError, CallFailed, OSError, PluginRefused) as error:
-            log.warning("the plugin behind %s is not registered: %s", socket[0], error)
+            log.warning("failed to register the plugin at %s: %s", socket[0], error)
         finally:
             self._pending.discard(socket)
 

@@ -15,7 +15,7 @@ from cluster.machinery.status import ApiError
 
 
 class PodAdmission:
-    """`node_now` gives the Node object as it was last seen, `others` what refuses beside it."""
+    """`node_now` returns the last observed Node, and `others` runs additional checks."""
 
     def __init__(
         self,
@@ -30,7 +30,7 @@ class PodAdmission:
         self._has_app_armor = abilities.has_app_armor()
 
     async def admits(self, pod: Object) -> bool:
-        """Whether the pod may run here; if not, that has been reported."""
+        """Whether the pod may run here. A rejection is written to its status."""
         uid = pod["metadata"]["uid"]
         is_new = not self._node.runtime.containers(uid) and not pod_worker.is_terminal(pod)
         if is_new and uid not in self._refused:
@@ -49,7 +49,7 @@ class PodAdmission:
         return True
 
     async def _latest_node(self) -> Object:
-        """It may have been labelled a moment ago, for this very pod."""
+        """Get the Node from the API server, because it may just have been labelled for this pod."""
         try:
             return await self._node.client.get("nodes", self._node.name)
         except (ApiError, ClientError):
@@ -60,7 +60,7 @@ class PodAdmission:
 
     def resize_refusal(self, pod: Object) -> Refusal | None:
         if self._node.cpus is not None and self._node.cpus.has_own(pod["metadata"]["uid"]):
-            return "Infeasible", "Resize is infeasible for containers with processors of their own"
+            return "Infeasible", "Resize is infeasible for containers with exclusive CPUs"
         capacity = admission.amounts(self._node.allocatable)
         return admission.resize_refusal(pod, self._used(pod["metadata"]["uid"]), capacity)
 
@@ -79,11 +79,11 @@ class PodAdmission:
         )
 
     def _used(self, without: str = "") -> dict[str, int]:
-        """What the pods that are here have been given, but the one with this uid."""
+        """Return the total requests of the node's pods, except the pod with the UID `without`."""
         return admission.together(r.requests for r in self._present() if r.uid != without)
 
     def _present(self) -> list[PodRunner]:
-        """Those that the API has here and that are not over."""
+        """Return the runners of the pods that still exist and are not terminal."""
         runners = self._runners()
         return [r for r in runners if not r.is_gone and not pod_worker.is_terminal(r.pod)]
 

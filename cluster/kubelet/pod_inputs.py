@@ -1,4 +1,4 @@
-"""What the containers of one pod are given: objects that it refers to, volumes, mounts."""
+"""Provides a pod's containers with referenced objects, volumes and mounts."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ Objects = dict[tuple[str, str], Object | None]
 
 
 class PodInputs:
-    """`pod`: returns it as it is now. `warn(reason, text)` reports why a volume is missing;
-    `end(reason, text, grace_s)` lets the pod fail, as it cannot have it here."""
+    """The inputs of one pod. `pod` returns its current state.
+
+    `warn(reason, text)` reports why a volume is missing, and `end(reason, text, grace_s)` fails the
+    pod if it can never have the volume on this node.
+    """
 
     def __init__(
         self,
@@ -34,10 +37,10 @@ class PodInputs:
         self._node, self._pod, self._messages, self._warn = node, pod, messages, warn
         self._end = end
         self.volume_tries = 0
-        """Since they were there last, or how often they were waited for in vain."""
+        """The number of failed attempts since the volumes were last mounted."""
 
     async def fetch(self, references: Iterable[tuple[str, str]]) -> Objects:
-        """(kind, name) of ConfigMaps, Secrets and tokens; None for what is not there."""
+        """Get ConfigMaps, Secrets and tokens by (kind, name). Missing ones map to None."""
         namespace = self._pod()["metadata"]["namespace"]
         wanted = sorted(set(references))
         found = await asyncio.gather(*(self._find(kind, namespace, name) for kind, name in wanted))
@@ -49,7 +52,7 @@ class PodInputs:
         return await self._node.references.get(kind, namespace, name)
 
     async def set_up_volumes(self, pod: Object) -> bool:
-        """Mount the pod's volumes. Returns whether all are mounted."""
+        """Mount the pod's volumes, and return whether all are mounted."""
         volumes = pod["spec"].get("volumes") or ()
         wanted = {ref for volume in volumes for ref in payload.references(volume)}
         if any(volume.get("image") is not None for volume in volumes):
@@ -67,13 +70,13 @@ class PodInputs:
         return True
 
     async def refresh_volumes(self, pod: Object) -> None:
-        """Bring them up to date, once the pod has any."""
+        """Update the contents of the volumes once the pod has been set up."""
         uid = pod["metadata"]["uid"]
         if self._node.sandboxes.address(uid) and self._node.runtime.containers(uid):
             await self.set_up_volumes(pod)
 
     def waited_in_vain(self) -> float:
-        """Count a failed attempt to mount the volumes. Returns the delay before the next one."""
+        """Count a failed attempt to mount the volumes, and return the delay before the next."""
         self.volume_tries += 1
         return retry_after_s(self.volume_tries)
 

@@ -1,4 +1,4 @@
-"""Runs one pod: carries out the decisions of `pod_worker`, and reports its status."""
+"""Runs one pod: executes the decisions of `pod_worker` and reports the pod's status."""
 
 from __future__ import annotations
 
@@ -52,12 +52,12 @@ log = logging.getLogger(__name__)
 _KEPT_ATTEMPTS = 2
 _RETRY_S, _RETRY_MAX_S = 2.0, 60.0
 _FIRST_S = 1.0
-"""Delay the first status of a new pod this long: usually it runs by then, which saves a request."""
+"""Delay a new pod's first status by this long. It usually runs by then, which saves a write."""
 _HELD = StartFailure("FaultInjected", "an experiment keeps the container stopped", math.inf)
 
 
 class PodRunner:
-    """One task per pod. `wake` it when anything about the pod may have changed."""
+    """The task that runs one pod. Call `wake` when anything about the pod may have changed."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class PodRunner:
         on_released: Callable[[str], None],
         mirror: Callable[[], Object | None] | None = None,
     ) -> None:
-        """`mirror`: of a pod of the node's own, what stands for it in the API."""
+        """For a static pod, `mirror` represents it in the API."""
         self.mirror = mirror
         self.pod = pod
         self.uid: str = pod["metadata"]["uid"]
@@ -120,13 +120,13 @@ class PodRunner:
         self.wake()
 
     def references_changed(self) -> None:
-        """A ConfigMap or Secret of the namespace is new: volumes follow, failures are retried."""
+        """Refresh volumes and retry failed starts after a ConfigMap or Secret changed."""
         self._refresh = True
         self._failures.clear()
         self.wake()
 
     def volumes_changed(self) -> None:
-        """What the pod's claims stand for may be there now, or have grown."""
+        """Refresh volumes after the pod's claims may have become available or been expanded."""
         if not self._node.volumes.look_again(self.uid) and not self._inputs.volume_tries:
             return
         self._refresh = True
@@ -141,17 +141,17 @@ class PodRunner:
 
     @property
     def is_ending(self) -> bool:
-        """Whether the node ends the pod: an eviction, or its shutdown."""
+        """Whether the node is stopping the pod, because of an eviction or a shutdown."""
         return self._ending is not None
 
     @property
     def is_over(self) -> bool:
-        """It has ended for good, and nothing of it runs."""
+        """Whether the pod is terminal and none of its containers runs."""
         running = any(each.running for each in self._node.runtime.containers(self.uid))
         return self._status.get("phase") in ("Succeeded", "Failed") and not running
 
     def end(self, reason: str, message: str, grace_s: float) -> None:
-        """The node can have it here no longer; it fails. An earlier reason stands."""
+        """Stop and fail the pod for a reason of the node. The first reason is kept."""
         if self._ending is None and not self._gone:
             self._ending = Ending(reason, message, grace_s)
             self._stopping.set()
@@ -175,13 +175,13 @@ class PodRunner:
         self._event("Warning", reason, message, container)
 
     def gone(self) -> None:
-        """The API has no such pod any more (forced deletion): end it without a report."""
+        """Stop a force-deleted pod without reporting its status."""
         self._gone = True
         self._stopping.set()
         self.wake()
 
     async def stop(self) -> None:
-        """The kubelet ends; the containers go on."""
+        """Stop the runner when the kubelet stops. The containers keep running."""
         await self._tasks.stop()
         await self._killer.stop()
         await asyncio.gather(*(prober.stop() for prober in self._probers.values()))
@@ -197,7 +197,7 @@ class PodRunner:
                 delay_s = await (self._end_anyway() if self._is_broken else self._timed_sync())
                 self._failed_syncs = 0
             except (ClientError, ApiError) as error:
-                log.warning("pod %s: %s; trying again", self._full_name, error)
+                log.warning("failed to sync pod %s, will retry: %s", self._full_name, error)
                 if isinstance(error, ApiError) and error.code < 500:
                     self._event("Warning", "FailedSync", f"error syncing pod: {error}")
                 delay_s = _RETRY_S
@@ -214,7 +214,7 @@ class PodRunner:
         return self._gone or self.pod["metadata"].get("deletionTimestamp") is not None
 
     def _sync_failed(self, error: Exception) -> float:
-        """Tell everybody; in how many seconds to try again."""
+        """Report a sync failure and return the delay before the next attempt."""
         self._event("Warning", "FailedSync", f"error syncing pod: {failures.said(error)}")
         self._tasks.failed("pod", error, self._full_name)
         self._failed_syncs += 1
@@ -224,7 +224,7 @@ class PodRunner:
         return exponential_s(self._failed_syncs, _RETRY_S, _RETRY_MAX_S)
 
     async def _end_anyway(self) -> None:
-        """The usual way to the end is closed to this pod by a fault of ours."""
+        """Stop the pod directly, because a bug prevents the normal termination path."""
         grace_s = 0.0 if self._gone else pod_worker.grace_period_s(self.pod)
         running = [c for c in self._node.runtime.containers(self.uid) if c.running]
         await asyncio.gather(*(self._node.runtime.end(c.container_id, grace_s) for c in running))
@@ -253,7 +253,7 @@ class PodRunner:
         return delay_s
 
     async def _sync(self) -> float | None:
-        """One pass; returns in how many seconds to look again at the latest."""
+        """Run one pass, and return the maximum delay before the next one."""
         await self._adopt_running()
         await self._resize()
         self._kill_held()
@@ -262,7 +262,7 @@ class PodRunner:
         decision = pod_worker.decide(pod, self._observed(), now_s, self._node.limits)
         has_ended = pod_worker.Finished() in decision.actions
         if has_ended and (wait_s := await self._devices.release()):
-            return wait_s  # until then nobody is told that its devices are free
+            return wait_s  # Do not report the pod as finished while it holds devices.
         if has_ended:
             self._reservation.release()
         if has_ended and self._node.cpus is not None:
@@ -296,16 +296,16 @@ class PodRunner:
 
     @property
     def allocated_pod(self) -> Object:
-        """The pod with the resources that it has been given."""
+        """The pod with its allocated resources."""
         return self._given()[0]
 
     @property
     def requests(self) -> dict[str, int]:
-        """What it takes of the node: see `admission.requests`."""
+        """The pod's allocated requests. See `admission.requests`."""
         return self._given()[1]
 
     def _given(self) -> tuple[Object, dict[str, int]]:
-        """Worked out once for each version of the pod: all pods are looked at for each new one."""
+        """Cache the allocated pod and requests, because every admission reads those of all pods."""
         pod, allocated = source = self.pod, self._resizer.allocated
         old = self._source
         if old is None or old[0] is not pod or old[1] is not allocated:
@@ -338,7 +338,7 @@ class PodRunner:
         return math.inf if due_s is None else due_s
 
     def _current(self) -> Object:
-        """The pod with our own latest status, which the API may not show us yet."""
+        """Return the pod with our latest status, which the API may not show yet."""
         status = dict(self.pod.get("status") or {})
         if self._status:
             own = {entry["type"]: entry for entry in self._status["conditions"]}
@@ -376,7 +376,8 @@ class PodRunner:
         if self._status["phase"] == "Running" != old.get("phase"):
             self._node.pod_times.starts.observe(self._node.seams.clock.now() - self._seen_s)
         shown = self.mirror() if self.mirror is not None else self.pod
-        if shown and not self._gone and not self._reclaimed:  # of what is removed no more is said
+        # Nothing more is reported once cleaned up.
+        if shown and not self._gone and not self._reclaimed:
             starts = any(isinstance(action, Start) for action in decision.actions)
             is_first = starts and not observed.containers
             self._node.statuses.set(shown, self._status, _FIRST_S if is_first else 0.0)
@@ -474,7 +475,7 @@ class PodRunner:
         prober.start()
 
     async def _adopt_running(self) -> None:
-        """Probe what ran before this kubelet did; stop probing, and read out, what has ended."""
+        """Start probing containers that predate this kubelet, and handle those that have exited."""
         running = {c.container_id: c for c in self._node.runtime.containers(self.uid) if c.running}
         for container_id in [i for i in self._probers if i not in running]:
             await self._probers.pop(container_id).stop()
@@ -500,7 +501,7 @@ class PodRunner:
             self._event("Normal", "Killing", action.message, action.name)
 
     async def drop_old_attempts(self, keep: int) -> None:
-        """Remove old attempts of all containers, to free disk space."""
+        """Remove old attempts of all containers to free disk space."""
         for container in pod_worker.all_containers(self.pod):
             await self._drop_old_attempts(container["name"], keep)
 
@@ -514,9 +515,9 @@ class PodRunner:
                     os.unlink(path)
 
     async def _finish(self, pod: Object) -> None:
-        """Nothing runs any more. A pod that is to be deleted gives back what it holds, then goes.
+        """Clean up a stopped pod, and then remove it from the API if it is being deleted.
 
-        In this order (as upstream's kubelet has it), whoever saw the pod go finds nothing left.
+        As upstream, this order guarantees that nothing is left once the pod object is gone.
         """
         metadata = pod["metadata"]
         if metadata.get("deletionTimestamp") is None:
@@ -529,12 +530,12 @@ class PodRunner:
             await remove_now(self._node.client, pod)
         self._node.statuses.forget(self.uid)
         self._node.tokens.forget(self.uid)
-        self._node.sandboxes.release(self.uid)  # its address is free once nobody names it
+        self._node.sandboxes.release(self.uid)  # Reuse its address only after the pod is gone.
         self._released = True
         self._on_released(self.uid)
 
     async def _settle(self) -> None:
-        """The pod has ended but was not deleted: keep only its logs and records."""
+        """Clean up a finished pod that is not deleted, keeping only its logs and records."""
         if not self._settled:
             await self._node.runtime.stop_pod(self.uid)
             await self._node.volumes.tear_down(self.uid)

@@ -1,4 +1,4 @@
-"""The status of a pod as this node sees it: phase, conditions, containers. Pure."""
+"""Builds a pod's status: phase, conditions and container statuses. Pure."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from cluster.kubelet.runtimes.base import Container
 from cluster.machinery import meta
 
 IMAGE_IDS = {"process": "host://rootfs", "simulated": "simulated://image"}
-"""By runtime: what stands for the image where a runtime has none."""
+"""The placeholder image ID of each runtime that has no real one."""
 
 
 def build(
     pod: Object, observed: Observed, decision: Decision, now_s: float, host_ips: Sequence[str]
 ) -> Object:
-    """The part of `status` that the kubelet owns. `decision` is what `decide` said just now."""
+    """Build the kubelet's part of `status`. `decision` is the latest result of `decide`."""
     old = pod.get("status") or {}
     init = _statuses(init_containers(pod), pod, observed, decision)
     apps = _statuses(app_containers(pod), pod, observed, decision)
@@ -55,18 +55,18 @@ def build(
 
 
 def addresses(whose: str, ips: Sequence[str]) -> Object:
-    """The fields for those of the `pod` or its `host`, the primary one first."""
+    """Build the IP fields of the `pod` or its `host`, with the primary address first."""
     return {f"{whose}IP": ips[0], f"{whose}IPs": [{"ip": ip} for ip in ips]} if ips else {}
 
 
 def ready_ids(pod: Object) -> set[str]:
-    """Ids of the containers that were ready when the status was written."""
+    """Return the IDs of the containers that the status reports as ready."""
     statuses = (pod.get("status") or {}).get("containerStatuses") or ()
     return {s.get("containerID", "").rpartition("://")[2] for s in statuses if s["ready"]}
 
 
 def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
-    """The status of a pod that this node refuses to run."""
+    """Build the status of a pod that this node rejects."""
     text = f"Pod was rejected: {message}"
     start = meta.format_time(now_s)
     status = {"phase": "Failed", "reason": reason, "message": text, "startTime": start}
@@ -74,12 +74,12 @@ def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
 
 
 def _verdict(pod: Object, observed: Observed, now_s: float) -> Object:
-    """Phase, and the reason and message that go with a pod-level failure."""
+    """Return the phase, and the reason and message of a pod-level failure."""
     old = pod.get("status") or {}
     if is_terminal(pod):
         return {k: old[k] for k in ("phase", "reason", "message") if old.get(k)}
     if any(container.running for container in observed.containers):
-        return {"phase": phase(pod, observed)}  # a pod has not failed while anything of it runs
+        return {"phase": phase(pod, observed)}  # A pod has not failed while a container runs.
     if (ending := observed.ending) is not None:
         return {"phase": "Failed", "reason": ending.reason, "message": ending.message}
     if is_past_deadline(pod, now_s):
@@ -88,7 +88,7 @@ def _verdict(pod: Object, observed: Observed, now_s: float) -> Object:
 
 
 def phase(pod: Object, observed: Observed) -> str:
-    """Upstream's getPhase, for what the containers say."""
+    """Derive the phase from the containers, like upstream's getPhase."""
     if are_all_restarting(pod, observed):
         return str((pod.get("status") or {}).get("phase") or "Pending")
     if init_failed(pod, observed):
@@ -172,7 +172,7 @@ def is_ready(container: Object, observed: Observed) -> bool:
 def _waiting(
     container: Object, pod: Object, observed: Observed, decision: Decision
 ) -> Mapping[str, str] | None:
-    """The waiting state, or None if an attempt's own state is what counts."""
+    """Return a container's waiting state, or None if its last attempt's state applies."""
     name = container["name"]
     last, failure = observed.latest(name), observed.failures.get(name)
     if last is not None and last.running:
@@ -273,7 +273,7 @@ def _initialized(pod: Object, observed: Observed, now: str) -> Object:
 
 
 def _containers_ready(pod: Object, observed: Observed, now: str) -> Object:
-    """Status, reason and message without the type."""
+    """Return the status, reason and message of the ContainersReady condition."""
     if now == "Succeeded":
         return {"status": "False", "reason": "PodCompleted"}
     if now == "Failed":
@@ -309,7 +309,7 @@ def _ready(pod: Object, containers: Object) -> Object:
 
 
 def _with_times(pod: Object, condition: Object, now_s: float) -> Object:
-    """lastTransitionTime stays while the status stays."""
+    """Add timestamps. lastTransitionTime changes only when the status does."""
     old = meta.condition(pod, condition["type"]) or {}
     same = old.get("status") == condition["status"] and old.get("lastTransitionTime")
     changed = old["lastTransitionTime"] if same else meta.format_time(now_s)

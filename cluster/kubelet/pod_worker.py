@@ -1,8 +1,7 @@
-"""What to do next for one pod: a pure function of the pod, its containers and the time.
+"""Decides the next step for one pod, as a pure function of the pod, its containers and time.
 
-`decide` is level-triggered. It may be called at any moment, again and again, after a restart of
-the kubelet too, and always answers with what is missing: containers to start or end, the status
-to report, and when to look again if nothing happens before.
+`decide` is level-triggered, so it can be called at any time, including after a kubelet restart. It
+returns the containers to start or stop, and when to check again if nothing happens before.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadlin
 
 @dataclass(frozen=True)
 class Health:
-    """What the probes of a running container say; without a probe, what holds by itself."""
+    """The probe results of a running container. The defaults apply without probes."""
 
     started: bool = True
     live: bool = True
@@ -35,7 +34,7 @@ class Health:
 
 @dataclass(frozen=True)
 class StartFailure:
-    """A container could not be created; try again at `retry_at_s`."""
+    """A container could not be created, and is retried at `retry_at_s`."""
 
     reason: str
     message: str
@@ -44,7 +43,7 @@ class StartFailure:
 
 @dataclass(frozen=True)
 class Ending:
-    """The node ends the pod (eviction, shutdown). It fails with this reason once nothing runs."""
+    """The node is stopping the pod (eviction, shutdown). It then fails with this reason."""
 
     reason: str
     message: str
@@ -53,9 +52,12 @@ class Ending:
 
 @dataclass(frozen=True)
 class Observed:
-    """`containers`: all known attempts, oldest first. `health` is by container id, the others
-    by container name. A running container that `health` lacks has not been started fully yet.
-    `runtime` is the name of whatever runs them."""
+    """The observed state of a pod.
+
+    `containers` holds all known attempts, oldest first. `health` is keyed by container ID, and the
+    other mappings by container name. A running container without `health` is still being started.
+    `runtime` is the name of the runtime.
+    """
 
     containers: Sequence[Container] = ()
     health: Mapping[str, Health] = field(default_factory=dict)
@@ -66,9 +68,9 @@ class Observed:
     ending: Ending | None = None
     allocated: AllocatedResources | None = None
     devices: Mapping[str, Sequence[Object]] = field(default_factory=dict)
-    """What is told of a container's devices, by its name."""
+    """The device status entries by container name."""
     before: Mapping[str, Container] = field(default_factory=dict)
-    """The last attempts before all containers were restarted: `containers` are later ones."""
+    """The last attempts before a restart of all containers. `containers` then holds later ones."""
 
     def latest(self, name: str) -> Container | None:
         return self.attempts(name)[-1] if self.attempts(name) else None
@@ -84,7 +86,7 @@ class Observed:
 
 @dataclass(frozen=True)
 class Start:
-    """Start attempt number `attempt` of a container; `backoff` is to be remembered for it."""
+    """Start attempt number `attempt` of a container, and record `backoff` for it."""
 
     name: str
     attempt: int
@@ -93,7 +95,7 @@ class Start:
 
 @dataclass(frozen=True)
 class Kill:
-    """End a container: preStop hook and SIGTERM, then SIGKILL after `grace_s`."""
+    """Stop a container: preStop hook and SIGTERM, then SIGKILL after `grace_s`."""
 
     container_id: str
     name: str
@@ -103,7 +105,7 @@ class Kill:
 
 @dataclass(frozen=True)
 class Finished:
-    """Nothing runs and nothing ever will: the pod can be released, and deleted if asked for."""
+    """No container runs or will run again, so the pod can be cleaned up."""
 
 
 Action = Start | Kill | Finished
@@ -111,7 +113,7 @@ Action = Start | Kill | Finished
 
 @dataclass(frozen=True)
 class Decision:
-    """`waiting`: containers held back, by name, until the wall time given."""
+    """The actions to take. `waiting` maps containers in back-off to their next start time."""
 
     actions: tuple[Action, ...] = ()
     waiting: Mapping[str, float] = field(default_factory=dict)
@@ -119,7 +121,7 @@ class Decision:
 
 
 def is_sidecar(container: Object) -> bool:
-    """An init container that goes on beside the pod's containers."""
+    """Whether an init container keeps running alongside the app containers."""
     return container.get("restartPolicy") == "Always"
 
 
@@ -132,7 +134,7 @@ def app_containers(pod: Object) -> list[Object]:
 
 
 def ephemeral_containers(pod: Object) -> list[Object]:
-    """Added to a running pod to look into it. They run once and count for nothing."""
+    """Return the ephemeral containers. They run once and do not affect the pod's phase."""
     return list(pod["spec"].get("ephemeralContainers") or ())
 
 
@@ -141,7 +143,7 @@ def all_containers(pod: Object) -> list[Object]:
 
 
 def field_path(pod: Object, name: str) -> str:
-    """The path of the container in the pod's spec, for events."""
+    """Return the path of a container in the pod's spec, for events."""
     kind = "containers"
     if any(c["name"] == name for c in init_containers(pod)):
         kind = "initContainers"
@@ -155,9 +157,9 @@ def restart_policy(pod: Object) -> str:
 
 
 def should_restart(pod: Object, container: Object, ended: Container) -> bool:
-    """Whether the policy wants another attempt after this one ended.
+    """Whether the restart policy requires another attempt after this one.
 
-    The container's own rules and policy come before the pod's (KEP-5307).
+    The container's own rules and policy take precedence over the pod's (KEP-5307).
     """
     if any(_matches(rule, ended) for rule in _rules(container)):
         return True
@@ -173,26 +175,26 @@ def _rules(container: Object) -> list[Object]:
 
 
 def _matches(rule: Object, ended: Container) -> bool:
-    """Whether the rule is for this exit code."""
+    """Whether a restart rule matches this exit code."""
     codes = rule.get("exitCodes") or {}
     listed = ended.exit_code in (codes.get("values") or ())
     return bool(listed == (codes.get("operator") == "In"))
 
 
 def may_restart_all(pod: Object) -> bool:
-    """Whether a rule of any container restarts all of them (KEP-5532)."""
+    """Whether any container has a rule that restarts all containers (KEP-5532)."""
     rules = (rule for container in all_containers(pod) for rule in _rules(container))
     return any(rule.get("action") == RESTART_ALL for rule in rules)
 
 
 def _restarts_all(container: Object, ended: Container) -> bool:
-    """The first rule for the exit code decides."""
+    """Whether the first rule that matches the exit code restarts all containers."""
     first = next((rule for rule in _rules(container) if _matches(rule, ended)), {})
     return first.get("action") == RESTART_ALL
 
 
 def _all_restart_at_s(pod: Object, observed: Observed) -> float:
-    """When a container last ended so that all are to be restarted; -inf if none did."""
+    """Return when a container last triggered a restart of all, or -inf if none did."""
     ends = [
         ended.finished_at_s
         for container in [*init_containers(pod), *app_containers(pod)]
@@ -203,7 +205,7 @@ def _all_restart_at_s(pod: Object, observed: Observed) -> float:
 
 
 def after_restart_of_all(pod: Object, observed: Observed) -> Observed:
-    """What is here since all containers were restarted; everything if they never were."""
+    """Return the state since the last restart of all containers, if there was one."""
     since_s = _all_restart_at_s(pod, observed) if may_restart_all(pod) else -math.inf
     if since_s == -math.inf:
         return observed
@@ -213,14 +215,16 @@ def after_restart_of_all(pod: Object, observed: Observed) -> Observed:
 
 
 def are_all_restarting(pod: Object, observed: Observed) -> bool:
-    """Whether a container has not been started again yet."""
+    """Whether a restart of all containers is still in progress."""
     later = after_restart_of_all(pod, observed)
     return any(later.latest(name) is None for name in later.before)
 
 
 def is_initialized(pod: Object, observed: Observed) -> bool:
-    """Whether an app container has started, or the last init container is done (sidecar: started):
-    those before it were done when it began."""
+    """Whether an app container has started, or the last init container is done.
+
+    A sidecar is done once it has started. Earlier init containers were done before the last began.
+    """
     if any(observed.latest(container["name"]) for container in app_containers(pod)):
         return True
     return all(_is_done(container, observed) for container in init_containers(pod)[-1:])
@@ -234,7 +238,7 @@ def _is_done(container: Object, observed: Observed) -> bool:
 
 
 def init_failed(pod: Object, observed: Observed) -> bool:
-    """An init container failed and is not to be tried again."""
+    """Whether an init container has failed and will not be restarted."""
     if is_initialized(pod, observed):
         return False
     for container in init_containers(pod):
@@ -247,7 +251,7 @@ def init_failed(pod: Object, observed: Observed) -> bool:
 
 
 def is_complete(pod: Object, observed: Observed) -> bool:
-    """Every container has ended for good (sidecars do not count), or cannot ever start."""
+    """Whether all app containers have exited for good, or can never start."""
     if init_failed(pod, observed):
         return True
     for container in app_containers(pod):
@@ -258,7 +262,7 @@ def is_complete(pod: Object, observed: Observed) -> bool:
 
 
 def deadline_s(pod: Object) -> float | None:
-    """Wall time at which activeDeadlineSeconds ends; None without, or before the start."""
+    """Return the wall time at which activeDeadlineSeconds expires, or None."""
     seconds = pod["spec"].get("activeDeadlineSeconds")
     started = (pod.get("status") or {}).get("startTime")
     if seconds is None or started is None:
@@ -272,12 +276,12 @@ def is_past_deadline(pod: Object, now_s: float) -> bool:
 
 
 def is_terminal(pod: Object) -> bool:
-    """Its phase is one that no pod ever leaves."""
+    """Whether the pod's phase is Succeeded or Failed."""
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
 def grace_period_s(pod: Object) -> float:
-    """The grace period: that of the deletion, else the pod's own."""
+    """Return the deletion's grace period, or else the pod's own."""
     grace = pod["metadata"].get("deletionGracePeriodSeconds")
     if grace is None:
         grace = pod["spec"].get("terminationGracePeriodSeconds")
@@ -285,7 +289,7 @@ def grace_period_s(pod: Object) -> float:
 
 
 def decide(pod: Object, observed: Observed, now_s: float, limits: Limits | None = None) -> Decision:
-    """The next step for a pod at wall time `now_s`."""
+    """Return the next step for a pod at the wall time `now_s`."""
     if observed.ending or must_stop(pod, now_s):
         return _stop(pod, observed, list(observed.containers), "Stopping container {}")
     observed = after_restart_of_all(pod, observed)
@@ -304,7 +308,7 @@ def must_stop(pod: Object, now_s: float) -> bool:
 def _stop(
     pod: Object, observed: Observed, containers: Sequence[Container], message: str
 ) -> Decision:
-    """End all containers at once, then the sidecars one by one, the last started first."""
+    """Stop all regular containers together, and then the sidecars in reverse order."""
     running = [container for container in containers if container.running]
     if not running:
         return Decision((Finished(),))
@@ -320,7 +324,7 @@ def _stop(
 
 
 class _Sync:
-    """One pass over a pod that should run: collects actions and the time to look again."""
+    """One pass over a pod that should be running. It collects actions and a wake-up time."""
 
     def __init__(self, pod: Object, observed: Observed, now_s: float, limits: Limits) -> None:
         self._pod = pod
@@ -344,7 +348,7 @@ class _Sync:
         return Decision(tuple(self._actions), dict(self._waiting), min(times, default=None))
 
     def _sync_init_containers(self) -> bool:
-        """In order; returns whether the pod's own containers may run."""
+        """Sync the init containers in order, and return whether app containers may run."""
         initialized = is_initialized(self._pod, self._observed)
         containers = init_containers(self._pod)
         for at, container in enumerate(containers):
@@ -370,7 +374,7 @@ class _Sync:
             self._restart(name, last)
 
     def _start_over(self, container: Object, before: Container) -> None:
-        """Only the container that made all of them restart has to wait."""
+        """Restart after a restart of all. Only the container that caused it backs off."""
         if _restarts_all(container, before):
             self._restart(before.name, before)
         else:

@@ -1,4 +1,4 @@
-"""The postStart hook of a container, given up once its pod is to stop."""
+"""Runs a container's postStart hook, and abandons it if the pod is stopping."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.meta import Object
 async def run(
     handlers: Handlers, container: Object, container_id: str, pod_ip: str, stopping: Stopping
 ) -> str:
-    """Why the hook failed, or "". `stopping` ends the wait: then the container is ended anyway."""
+    """Run the hook and return its error, or "". `stopping` interrupts it."""
     action = container["lifecycle"]["postStart"]
     try:
         async with stopping.interrupts():

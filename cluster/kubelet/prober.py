@@ -1,4 +1,4 @@
-"""Runs the probes of one container from its start to its end."""
+"""Runs the probes of one container for as long as it runs."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ from cluster.machinery.meta import Object
 
 
 class ContainerProber:
-    """`health` is always current; `on_change()` follows each change of it.
+    """Keeps `health` current, and calls `on_change()` after each change.
 
-    `tell(reason, message)` records an event: Unhealthy for each failed check, or ProbeWarning.
-    `results` counts each check.
+    `tell(reason, message)` records Unhealthy and ProbeWarning events. `results` counts the checks.
     """
 
     def __init__(
@@ -45,7 +44,7 @@ class ContainerProber:
         self._results = results
         self._probes = {k: container[f"{k}Probe"] for k in probes.KINDS if f"{k}Probe" in container}
         self._verdicts = {kind: probes.first(kind) for kind in self._probes}
-        if was_ready:  # adopted: what the last kubelet found out holds until a check says otherwise
+        if was_ready:  # An adopted container keeps its state until a probe says otherwise.
             self._verdicts = {kind: probes.Verdict(passed=True) for kind in self._probes}
         self._tasks = Tasks(seams.clock)
         self._dead = False
@@ -90,7 +89,7 @@ class ContainerProber:
             await clock.sleep(max(0.01, settings.period_s - (clock.now() - began_s)))
 
     def _count(self, kind: str, succeeded: bool, settings: probes.Settings) -> bool:
-        """Returns whether this probe has nothing more to do."""
+        """Record a result, and return whether this probe is finished."""
         before, old = self.health, self._verdicts[kind]
         new = self._verdicts[kind] = probes.after(old, succeeded, settings)
         if kind == "startup":
@@ -116,7 +115,7 @@ class ContainerProber:
         except HandlerFailed as failure:
             problem = str(failure)
         except TimeoutError:
-            problem = f"no answer within {settings.timeout_s:g}s"
+            problem = f"no response within {settings.timeout_s:g}s"
         except OSError as error:
             problem = str(error)
         if problem:
@@ -127,4 +126,4 @@ class ContainerProber:
 
 
 _MARGIN_S = 0.2
-"""For handlers that keep to the timeout themselves, and say more about it."""
+"""Extra time for handlers that enforce the timeout themselves and give a better error."""

@@ -1,4 +1,4 @@
-"""Probe results with their thresholds. Pure: the checks themselves are in `prober`."""
+"""Applies success and failure thresholds to probe results. Pure; `prober` runs the checks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ KINDS = ("startup", "liveness", "readiness")
 
 @dataclass(frozen=True)
 class Settings:
-    """Of one probe, with upstream's defaults."""
+    """The settings of one probe, with upstream's defaults."""
 
     initial_delay_s: float = 0.0
     period_s: float = 10.0
@@ -32,7 +32,7 @@ class Settings:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What the probe says now, and how many checks in a row have said the same."""
+    """A probe's current state, its last result and how many times in a row that occurred."""
 
     passed: bool
     last: bool | None = None
@@ -40,12 +40,12 @@ class Verdict:
 
 
 def first(kind: str) -> Verdict:
-    """Before any check: alive, but neither started nor ready."""
+    """Return the initial state: live, but neither started nor ready."""
     return Verdict(passed=kind == "liveness")
 
 
 def after(verdict: Verdict, succeeded: bool, settings: Settings) -> Verdict:
-    """Counts a check in; the verdict turns once its threshold is reached."""
+    """Record a result. The state changes once the threshold is reached."""
     run = verdict.run + 1 if verdict.last == succeeded else 1
     threshold = settings.success_threshold if succeeded else settings.failure_threshold
     passed = succeeded if run >= threshold else verdict.passed

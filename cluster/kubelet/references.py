@@ -1,6 +1,6 @@
-"""ConfigMaps and Secrets that pods of this node refer to: each followed, read on a miss.
+"""Caches the ConfigMaps and Secrets that this node's pods refer to.
 
-One watch for each object: a node may read what its pods name, and nothing else of its kind.
+Each object has its own watch, because a node may read only the objects that its pods name.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from cluster.machinery.status import ApiError
 
 
 class References:
-    """Follows an object from the first reference to it until no pod of its namespace is here."""
+    """Watches an object from its first use until the node has no pod in its namespace."""
 
     def __init__(self, client: Client, on_change: Callable[[str], None]) -> None:
         self._client = client
@@ -21,12 +21,12 @@ class References:
         self._informers: dict[tuple[str, str, str], Informer] = {}
 
     async def get(self, resource: str, namespace: str, name: str) -> Object | None:
-        """The object, or None if there is none. Raises ClientError or ApiError otherwise."""
+        """Return an object, or None if it does not exist. Raises ClientError or ApiError."""
         informer = self._follow(resource, namespace, name)
         found = informer.get(f"{namespace}/{name}")
         if found is not None:
             return found
-        try:  # the copy may be behind: a pod is often created right after its ConfigMap
+        try:  # The cache may lag: a pod is often created right after its ConfigMap.
             return await self._client.get(resource, name, namespace)
         except ApiError as error:
             if error.code == 404:
@@ -44,6 +44,6 @@ class References:
         return informer
 
     async def keep_only(self, namespaces: set[str]) -> None:
-        """Stop following what no pod is in any more."""
+        """Stop the watches in all other namespaces."""
         for key in [key for key in self._informers if key[1] not in namespaces]:
             await self._informers.pop(key).stop()

@@ -1,4 +1,4 @@
-"""Carries out for one pod what `resizing` decides: allots, changes control groups, remembers."""
+"""Executes a pod's in-place resize: allocates resources, updates cgroups and saves the state."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery.meta import Object
 
 Refusal = Callable[[Object], tuple[str, str] | None]
-"""(reason, message) if a pod of this node cannot have what it asks for."""
+"""Returns (reason, message) if the node cannot give a pod the resources that it requests."""
 Tell = Callable[[str, str], None]
-"""Record an event of a resize: its reason, and what is wrong or ""."""
+"""Records a resize event with a reason and an error, which may be ""."""
 
 _FILE = "allotment.json"
 
 
 class Resizer:
-    """`allocated` is None until the pod's first container is started."""
+    """Resizes one pod. `allocated` is None until its first container is started."""
 
     def __init__(
         self,
@@ -42,13 +42,13 @@ class Resizer:
         self.allocated = AllocatedResources.of_record(record) if record else None
 
     def first(self, pod: Object) -> None:
-        """The node has taken the pod: it is given what it asks for."""
+        """Allocate the initial requests of a newly admitted pod."""
         if self.allocated is None:
             wanted = resizing.asked(pod)
             self._keep(AllocatedResources(wanted, wanted))
 
     def started(self, name: str) -> None:
-        """A container starts with what it was given."""
+        """Record that a container has started with its allocated resources."""
         if self.allocated is not None and name in self.allocated.unenforced():
             self._keep(self.allocated.enforced(name))
 
@@ -75,7 +75,7 @@ class Resizer:
         return True
 
     async def enforce(self, pod: Object) -> list[Container]:
-        """Bring the kernel's limits to what was given; the containers that must start anew."""
+        """Apply the allocation to the cgroups, and return the containers that must restart."""
         if self.allocated is None or not self.allocated.unenforced():
             return []
         again: list[Container] = []
@@ -98,7 +98,7 @@ class Resizer:
         return again
 
     def _loosen(self, pod: Object) -> None:
-        """A container's limit may not be above its pod's, not even for a moment."""
+        """Lift the pod's limits first, because a container's may never exceed them."""
         if self._groups is not None:
             self._groups.refuse_less_than_used(pod)
             self._groups.loosen(self._uid)

@@ -1,7 +1,7 @@
-"""In-place resize (KEP-1287), as pure functions: allocated and requested resources, conditions.
+"""In-place resize (KEP-1287): allocated and requested resources, and conditions. Pure.
 
-The kubelet first allocates what the pod requests (`AllocatedResources.given`), then has the kernel
-enforce it (`.actual`). Both are written to disk, for the kubelet after a restart.
+The kubelet first allocates the requests (`AllocatedResources.given`) and then has the kernel
+enforce them (`.actual`). Both are saved to disk, so that they survive a kubelet restart.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cluster.machinery.meta import Object
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 CONDITIONS = (PENDING, IN_PROGRESS)
 WHOLE = ""
-"""Stands among the names of containers for the pod as a whole (KEP-5419)."""
+"""The key for pod-level resources among the container names (KEP-5419)."""
 _INHERITED = "inherited"
 _KINDS = ("containers", "initContainers")
 _NAMES = ("cpu", "memory")
@@ -27,8 +27,11 @@ _PARTS = {"requests": "requests", "limits": "limits", _INHERITED: "limits"}
 
 @dataclass(frozen=True)
 class AllocatedResources:
-    """By container name, and WHOLE. `pending`: (reason, message) while a request is not allocated.
-    `error`: why the kernel does not enforce the allocation yet."""
+    """Resources by container name, and WHOLE.
+
+    `pending` is (reason, message) while a request is not allocated. `error` says why the kernel
+    does not enforce the allocation yet.
+    """
 
     given: Mapping[str, Object] = field(default_factory=dict)
     actual: Mapping[str, Object] = field(default_factory=dict)
@@ -47,15 +50,15 @@ class AllocatedResources:
         return self.pending is None and not self.unenforced()
 
     def unenforced(self) -> list[str]:
-        """Containers for which the kernel still enforces other limits."""
+        """Return the containers whose cgroups do not match their allocation yet."""
         return [n for n, given in self.given.items() if not same(given, self._has(n, given))]
 
     def _has(self, name: str, given: Object) -> Object:
-        """A pod may get resources as a whole that had none. Containers are there from the start."""
+        """Return the actual resources. Pod-level resources may be added later; containers not."""
         return self.actual.get(name, {} if name == WHOLE else given)
 
     def enforced(self, name: str) -> AllocatedResources:
-        """The container has what it was given: it was changed, or has just been started."""
+        """Record that a container now has its allocated resources."""
         return replace(self, actual={**self.actual, name: self.given[name]}, error="")
 
 
@@ -71,19 +74,19 @@ def asked(pod: Object) -> dict[str, Object]:
 
 
 def _with_inherited(own: Object, whole: Object | None) -> Object:
-    """The pod's limit holds for a container that has none of its own."""
+    """Add the pod-level limits that apply to a container without its own."""
     limits, of_pod = own.get("limits") or {}, (whole or {}).get("limits") or {}
     more = {n: of_pod[n] for n in _NAMES if n in of_pod and n not in limits}
     return {**own, _INHERITED: more} if more else own
 
 
 def own(resources: Object) -> Object:
-    """As the spec of the container has them."""
+    """Return the resources without inherited limits, as in the container's spec."""
     return {part: amounts for part, amounts in resources.items() if part != _INHERITED}
 
 
 def same(one: Object, other: Object) -> bool:
-    """Of cpu and memory, by amount and not by spelling."""
+    """Compare cpu and memory by value, regardless of notation."""
     return _amounts(one) == _amounts(other)
 
 
@@ -97,21 +100,21 @@ def _amounts(resources: Object) -> dict[tuple[str, str], int]:
 
 
 def is_asked(pod: Object, allocated: AllocatedResources) -> bool:
-    """Whether the pod wants something else than it was given."""
+    """Whether the pod's requests differ from its allocation."""
     wanted, given = asked(pod), allocated.given
     names = wanted.keys() | given.keys()
     return any(not same(wanted.get(name, {}), given.get(name, {})) for name in names)
 
 
 def as_given(pod: Object, allocated: AllocatedResources | None) -> Object:
-    """The pod with the resources that it was given in place of those that it asks for."""
+    """Return the pod with its allocated resources instead of the requested ones."""
     if allocated is None or not is_asked(pod, allocated):
         return pod
     return with_resources(pod, allocated.given)
 
 
 def with_resources(pod: Object, resources: Mapping[str, Object]) -> Object:
-    """The pod with these resources, by container name and WHOLE."""
+    """Return the pod with these resources, keyed by container name and WHOLE."""
     spec = {name: value for name, value in pod["spec"].items() if name != "resources"}
     if WHOLE in resources:
         spec["resources"] = resources[WHOLE]
@@ -127,7 +130,7 @@ def with_resources(pod: Object, resources: Mapping[str, Object]) -> Object:
 def give(
     pod: Object, allocated: AllocatedResources, refusal: tuple[str, str] | None
 ) -> AllocatedResources:
-    """What is asked for is given, or is pending for the reason of the `refusal`."""
+    """Allocate the requested resources, or mark them as pending because of `refusal`."""
     if not is_asked(pod, allocated):
         return replace(allocated, pending=None)
     if refusal is not None:
@@ -136,7 +139,7 @@ def give(
 
 
 def must_restart(container: Object, given: Object, actual: Object) -> bool:
-    """Whether a change of these resources takes a new start of the container."""
+    """Whether the container's resizePolicy requires a restart for this change."""
     new, old = _amounts(given), _amounts(actual)
     changed = {key[1] for key in new.keys() | old.keys() if new.get(key) != old.get(key)}
     policies = {p["resourceName"]: p["restartPolicy"] for p in container.get("resizePolicy") or ()}
@@ -144,7 +147,7 @@ def must_restart(container: Object, given: Object, actual: Object) -> bool:
 
 
 def conditions(allocated: AllocatedResources | None) -> list[Object]:
-    """Without times."""
+    """Return the resize conditions, without timestamps."""
     found: list[Object] = []
     if allocated is None:
         return found
@@ -160,12 +163,12 @@ def conditions(allocated: AllocatedResources | None) -> list[Object]:
 
 
 def is_refusal(reason: str) -> bool:
-    """Whether an event with this reason is about what the pod asks for and does not have."""
+    """Whether an event reason means that a resize is deferred or infeasible."""
     return reason in ("ResizeDeferred", "ResizeInfeasible")
 
 
 def message(pod: Object, reason: str, error: str) -> str:
-    """Of the event: what containers are to have, as upstream writes it."""
+    """Return a resize event's message in upstream's format."""
     what = reason.removeprefix("Resize")
     summary: Object = {
         kind: [{"name": c["name"], "resources": c.get("resources") or {}} for c in found]

@@ -1,4 +1,4 @@
-"""What the status of a pod and of its containers says of their resources. Pure."""
+"""Builds the resource fields in the status of a pod and its containers. Pure."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def of_container(name: str, allocated: AllocatedResources | None) -> Object:
 
 
 def of_pod(pod: Object, allocated: AllocatedResources | None) -> Object:
-    """`resources` that the kernel enforces for the pod as a whole, and `allocatedResources`.
+    """Return the pod-level `resources` and `allocatedResources`.
 
-    `pod` has the resources that it was given.
+    `pod` must have its allocated resources.
     """
     actual = resizing.with_resources(pod, allocated.actual) if allocated else pod
     limits = _total(actual["spec"], "limits")
@@ -40,7 +40,7 @@ def of_pod(pod: Object, allocated: AllocatedResources | None) -> Object:
 
 
 def _total(spec: Object, part: str) -> dict[str, str]:
-    """Of all containers, the pod's own amounts before them, and the overhead."""
+    """Return the total requests or limits, with pod-level values and the overhead."""
     total = of_containers(spec, lambda container: _amounts(_part(container, part)))
     total |= _amounts(_part(spec, part))
     overhead = _amounts(spec.get("overhead") or {})

@@ -1,4 +1,4 @@
-"""CPU shares, quota and OOM score of a container, from its requests and limits. Pure."""
+"""Derives a container's CPU shares, quota and OOM score from its requests and limits. Pure."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ _CRITICAL_PRIORITY = 2_000_000_000
 
 @dataclass(frozen=True)
 class Swap:
-    """What a node has that lets pods swap (LimitedSwap)."""
+    """The memory and swap of a node with LimitedSwap."""
 
     memory_bytes: int
     swap_bytes: int
 
     def share(self, pod: Object, container: Object) -> int:
-        """As much of the swap as the container requests of the memory, for burstable pods."""
+        """Return a Burstable container's swap limit, in proportion to its memory request."""
         given = container.get("resources") or {}
         limit = quantity.value((given.get("limits") or {}).get("memory", "0"))
         asked = quantity.value((given.get("requests") or {}).get("memory", "0")) or limit
@@ -34,9 +34,9 @@ class Swap:
 def of_container(
     pod: Object, container: Object, allocatable: Mapping[str, str], swap: Swap | None = None
 ) -> Resources:
-    """`allocatable` is the node's; only its memory is looked at.
+    """Return a container's resources. `allocatable` is the node's; only its memory is used.
 
-    Where a container has no limit of its own, the one of the pod as a whole holds for it.
+    Pod-level limits apply where the container has none.
     """
     given = container.get("resources") or {}
     whole = (pod["spec"].get("resources") or {}).get("limits") or {}
@@ -53,7 +53,7 @@ def of_container(
 
 
 def _oom_score_adj(pod: Object, container: Object, allocatable: Mapping[str, str]) -> int:
-    """The OOM score, by upstream's policy: by QoS class and memory request."""
+    """Return the OOM score adjustment from the QoS class and memory request, as upstream."""
     kind = (pod.get("status") or {}).get("qosClass") or qos.class_of(pod["spec"])
     if kind == "Guaranteed" or (pod["spec"].get("priority") or 0) >= _CRITICAL_PRIORITY:
         return GUARANTEED_OOM_ADJ

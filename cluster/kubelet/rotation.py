@@ -1,4 +1,4 @@
-"""Renews a kubelet's certificate before it ends, by a CertificateSigningRequest of its own."""
+"""Renews a kubelet's certificate before it expires, through a CertificateSigningRequest."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 WAIT_S, LOOK_S = 900.0, 1.0
 RETRY_S, RETRY_MAX_S = 2.0, 300.0
 EARLIEST, SPREAD = 0.7, 0.2
-"""A certificate is renewed after 70 to 90 percent of its life, as upstream."""
+"""As upstream, a certificate is renewed after 70 to 90 percent of its lifetime."""
 METRICS = {
     "client auth": ("kubelet_certificate_manager_client_ttl_seconds",
                     "kubelet_certificate_manager_client_expiration_renew_errors"),
     "server auth": ("kubelet_certificate_manager_server_ttl_seconds",
                     "kubelet_server_expiration_renew_errors"),
 }  # fmt: skip
-"""By usage: how long it is still valid, and how often it could not be renewed."""
+"""By usage: the names of the metrics for remaining validity and for failed renewals."""
 
 
 @dataclass(frozen=True)
 class CertificateRequest:
-    """Signer, usage and subject. `names`: DNS names and addresses of a server."""
+    """The signer, usage and subject to request. `names` are a server's DNS names and IPs."""
 
     signer: str
     usage: str
@@ -56,11 +56,11 @@ def serving(node: str, names: Sequence[str]) -> CertificateRequest:
 
 
 class RequestDenied(Exception):
-    """The request was denied, or has failed; the message says why."""
+    """The request was denied or has failed."""
 
 
 class Rotation:
-    """`run` until cancelled; `use` is called with every new certificate."""
+    """Rotates one certificate in `run`, and calls `use` with each new certificate."""
 
     def __init__(
         self,
@@ -82,12 +82,12 @@ class Rotation:
                 await self.renew()
                 backoff.reset()
             except (ApiError, ClientError, RequestDenied, ValueError, OSError) as error:
-                log.warning("the %s certificate is not renewed: %s", self._wanted.usage, error)
+                log.warning("failed to renew the %s certificate: %s", self._wanted.usage, error)
                 self._failures += 1
                 await self._seams.clock.sleep(backoff.next_s())
 
     def metrics(self) -> list[str]:
-        """Lines of Prometheus text."""
+        """Return the metrics as lines of Prometheus text."""
         left, errors = METRICS[self._wanted.usage]
         left_s = self._file.current().ends_s - self._seams.clock.wall()
         return [
@@ -103,16 +103,16 @@ class Rotation:
         return max(0.0, due_s - self._seams.clock.wall())
 
     async def renew(self) -> None:
-        """Ask, wait for the answer, and use it. Raises RequestDenied and the client's errors."""
+        """Request, await and use a new certificate. Raises RequestDenied or a client error."""
         key = ec.generate_private_key(ec.SECP256R1())
         made = await self._client.create(REQUESTS, request(self._wanted, key))
         certificate = await self._answer(made["metadata"]["name"])
         pair = self._file.save(certificate, key_pem(key))
         self._use(pair)
-        log.info("the %s certificate has been renewed", self._wanted.usage)
+        log.info("renewed the %s certificate", self._wanted.usage)
 
     async def _answer(self, name: str) -> bytes:
-        """Asked for again and again: a node may read its own requests, and not watch all."""
+        """Poll for the certificate, because a node may read its requests but not watch them."""
         ends_s = self._seams.clock.now() + WAIT_S
         while self._seams.clock.now() < ends_s:
             found = await self._client.get(REQUESTS, name)
@@ -128,7 +128,7 @@ class Rotation:
 
 
 def request(wanted: CertificateRequest, key: ec.EllipticCurvePrivateKey) -> Object:
-    """The CertificateSigningRequest object (pure but for the key's signature)."""
+    """Build the CertificateSigningRequest object."""
     subject = x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, "system:nodes"),

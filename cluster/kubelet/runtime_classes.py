@@ -1,4 +1,4 @@
-"""RuntimeClasses: which handler of the runtime a pod wants."""
+"""Resolves a pod's RuntimeClass to a runtime handler."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cluster.machinery.meta import Object
 
 
 async def handler(client: Client, pod: Object) -> str:
-    """ "" for the runtime's own. Raises SandboxFailure if there is no such RuntimeClass."""
+    """Return the handler, or "" for the default. Raises SandboxFailure if the class is missing."""
     name = pod["spec"].get("runtimeClassName")
     if not name:
         return ""

@@ -1,4 +1,4 @@
-"""Addresses, host names, hosts files and resolv.conf of pods, made before their containers."""
+"""Allocates pods' addresses and writes their host names, hosts files and resolv.conf."""
 
 from __future__ import annotations
 
@@ -14,20 +14,22 @@ from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 
-_FIRST_HOST = 2  # .1 is the node itself
+_FIRST_HOST = 2  # .1 is the node itself.
 _HOSTNAME_LENGTH_MAX = 64
 RESOLVERS = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
-"""Where systemd-resolved is, the first names its own address, which only the machine reaches."""
+"""With systemd-resolved, the first file names a loopback address that pods cannot reach."""
 
 
 class AddressesExhausted(Exception):
-    """Every address of the node's pod range is in use."""
+    """Every address in the node's pod CIDR is in use."""
 
 
 class Sandboxes:
-    """Addresses are kept in `DATA/pods/UID/pod.json`: a pod has the same ones for all its life, and
-    tells them on when it is over, though another one may have them by then. With two IP families a
-    pod has the same place in both ranges of the node."""
+    """Stores each pod's addresses in `DATA/pods/UID/pod.json`.
+
+    A pod keeps its addresses for life, and still reports them after it has finished and they may
+    have been reused. With dual-stack, a pod has the same offset in both CIDRs.
+    """
 
     def __init__(
         self,
@@ -39,7 +41,7 @@ class Sandboxes:
         domain: str,
         resolvers: Sequence[str] = RESOLVERS,
     ) -> None:
-        """`resolvers`: files like /etc/resolv.conf; the first that pods can use is theirs."""
+        """`resolvers` are candidates for resolv.conf. Pods get the first that they can use."""
         self._folder = os.path.join(data_dir, "pods")
         self._networks = [ipaddress.ip_network(each) for each in ip_families.each(pod_cidr)]
         self._node_ips = tuple(node_ips)
@@ -62,20 +64,19 @@ class Sandboxes:
                     self._over.add(uid)
 
     def uids(self) -> list[str]:
-        """Every pod that has something on this node's disk."""
+        """Return the UIDs of all pods with a sandbox on this node."""
         return list(self._by_uid)
 
     def addresses(self, uid: str) -> Sequence[str]:
-        """Those that the pod can be reached by: none before its sandbox runs."""
+        """Return a pod's addresses, or none before its sandbox runs."""
         return () if uid in self._reserved else self._by_uid.get(uid, ())
 
     def address(self, uid: str) -> str:
-        """The primary one, or ""."""
+        """Return a pod's primary address, or ""."""
         return next(iter(self.addresses(uid)), "")
 
     def set_up(self, pod: Object, given: Sequence[str] = ()) -> Sequence[str]:
-        """The pod's addresses: those that the runtime has `given` it, or some of ours. Writes its
-        files."""
+        """Write a pod's files and return its addresses: those `given` by the runtime, or ours."""
         uid = pod["metadata"]["uid"]
         ips = self._by_uid.get(uid)
         folder = os.path.join(self._folder, uid, "etc")
@@ -94,11 +95,11 @@ class Sandboxes:
         return ips
 
     def sandbox_runs(self, uid: str) -> None:
-        """From now on the pod has its addresses."""
+        """Mark a pod's sandbox as running, which makes its addresses visible."""
         self._reserved.discard(uid)
 
     def _allocate(self) -> tuple[str, ...]:
-        """Round the range, so that an address rests for as long as possible before its reuse."""
+        """Allocate addresses round-robin, so that an address is reused as late as possible."""
         used = {ips[0] for uid, ips in self._by_uid.items() if uid not in self._over}
         count = self._networks[0].num_addresses - 1 - _FIRST_HOST
         for step in range(count):
@@ -110,12 +111,12 @@ class Sandboxes:
         raise AddressesExhausted(f"no free address left in {self._networks[0]}")
 
     def first_user(self, uid: str) -> int:
-        """See `user_ranges`. Raises UsersExhausted."""
+        """Return the pod's first host UID. See `user_ranges`. Raises UsersExhausted."""
         number = int(self._networks[0].network_address) >> 8 & 0xFF
         return user_ranges.first_of(os.path.dirname(self._folder), uid, number)
 
     def retire(self, uid: str) -> None:
-        """The pod is over: its address is free, though it is still known under it."""
+        """Free a finished pod's address, while the pod continues to report it."""
         path = os.path.join(self._folder, uid, "pod.json")
         if uid in self._by_uid and uid not in self._over:
             with open(path, encoding="utf-8") as file:
@@ -129,7 +130,7 @@ class Sandboxes:
         self._reserved.discard(uid)
 
     def hostname(self, pod: Object) -> str:
-        """See `kernel_hostname`."""
+        """Return a pod's host name. See `kernel_hostname`."""
         return kernel_hostname(pod, self._domain)
 
     def mounts(self, pod: Object) -> Sequence[Mount]:
@@ -158,16 +159,17 @@ def _host_file(path: str) -> str:
 
 
 def hostname(pod: Object) -> str:
-    """Without its domain: at most 63 characters, as upstream wants it."""
+    """Return the host name without its domain, truncated to 63 characters as upstream."""
     spec = pod["spec"]
     name = spec.get("hostnameOverride") or spec.get("hostname") or pod["metadata"]["name"]
     return str(name)[:63].rstrip("-.")
 
 
 def kernel_hostname(pod: Object, domain: str) -> str:
-    """What `hostname` prints in the pod. Raises ConfigError for one that the kernel cannot have.
+    """Return what `hostname` prints in the pod. Raises ConfigError if it is too long.
 
-    With the host's network it is the node's name, whatever the pod asks for."""
+    A pod on the host network always has the node's name.
+    """
     if pod["spec"].get("hostNetwork") and pod["spec"].get("nodeName"):
         return str(pod["spec"]["nodeName"])[:_HOSTNAME_LENGTH_MAX]
     whole = _names(pod, domain)[0] if pod["spec"].get("setHostnameAsFQDN") else hostname(pod)
@@ -178,7 +180,7 @@ def kernel_hostname(pod: Object, domain: str) -> str:
 
 
 def hosts_file(pod: Object, ips: Sequence[str], domain: str, host: str = "") -> str:
-    """The pod's own names; with the host's network those of the `host`. Aliases come last."""
+    """Build /etc/hosts from the pod's names, or the `host` file, followed by its aliases."""
     if pod["spec"].get("hostNetwork"):
         lines = ["# Kubernetes-managed hosts file (host network).", *host.splitlines()]
     else:
@@ -198,7 +200,7 @@ def _names(pod: Object, domain: str) -> list[str]:
 
 
 def resolv_conf(pod: Object, dns: str, domain: str, host: str) -> str:
-    """By the pod's dnsPolicy and dnsConfig."""
+    """Build resolv.conf from the pod's dnsPolicy and dnsConfig."""
     spec = pod["spec"]
     policy = spec.get("dnsPolicy") or "ClusterFirst"
     if policy == "ClusterFirst" and spec.get("hostNetwork"):
@@ -224,7 +226,7 @@ def resolv_conf(pod: Object, dns: str, domain: str, host: str) -> str:
 
 
 def usable_resolver(texts: Sequence[str]) -> str:
-    """The first whose servers are not all this machine's own; else the first of all."""
+    """Return the first resolv.conf with a non-loopback server, or else the first one."""
     for text in texts:
         servers, _, _ = _parse_resolv_conf(text)
         if not all(_is_loopback(server) for server in servers):

@@ -1,4 +1,4 @@
-"""The kubelet's HTTPS server: logs, exec and other streams, pods, health, metrics."""
+"""The kubelet's HTTPS server: logs, exec and other streams, pods, health and metrics."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ from cluster.machinery.meta import Object
 
 
 class Pods(Protocol):
-    """What the server asks the kubelet."""
+    """The kubelet state that the server needs."""
 
     def pod_objects(self) -> list[Object]: ...
 
     def container_attempts(self, namespace: str, pod: str, name: str) -> Sequence[Container] | None:
-        """Attempts, oldest first; None if there is no such pod or container."""
+        """Return a container's attempts, oldest first, or None if it does not exist."""
         ...
 
     def pod_address(self, namespace: str, pod: str) -> str:
-        """ "" if it has none yet, or there is no such pod."""
+        """Return a pod's address, or "" if it has none or does not exist."""
         ...
 
 
@@ -43,7 +43,7 @@ May = Callable[[Request], Awaitable[bool]]
 
 
 async def anybody(request: Request) -> bool:
-    """Who has a certificate of the cluster's CA, or all where there is no TLS."""
+    """Allow every request. With TLS, a certificate from the cluster CA is then required."""
     return True
 
 
@@ -55,7 +55,7 @@ class KubeletServer:
         may: May = anybody,
         runtime: Interactive | None = None,
     ) -> None:
-        """`may`: whether a request is served; it may raise Unauthenticated."""
+        """`may` authorizes a request, and may raise Unauthenticated."""
         self._streams = Streams(seams, pods, runtime)
         self._may = may
         self._seams = seams
@@ -63,16 +63,16 @@ class KubeletServer:
         self._listener = HttpListener(seams, Answering(self._handle, Tasks(seams.clock)))
         self._health = health_pages()
         self.pages: dict[str, Page] = {}
-        """What else is served, by path."""
+        """Additional pages by path."""
         self.log_folder = ""
-        """Of the node; "": none is served."""
+        """The node's log directory, or "" to serve no log files."""
         self.tells_services = False
-        """Whether the logs of the machine's services can be asked for."""
+        """Whether clients can query the logs of the host's services."""
         self._context: ssl.SSLContext | None = None
         self.port = 0
 
     async def start(self, host: str, port: int, tls_files: Mapping[str, str]) -> None:
-        """A certificate that is shown must be of the cluster's CA; without one `may` decides."""
+        """Start serving. A client certificate must be from the cluster CA; `may` does the rest."""
         must_show = self._may is anybody
         context = tls.server_context(tls_files, require_client=must_show) if tls_files else None
         self._context = context
@@ -80,7 +80,7 @@ class KubeletServer:
         self.port = self._listener.port
 
     def use_certificate(self, cert: str, key: str) -> None:
-        """Be known by another certificate (files) from now on, on new connections."""
+        """Use another serving certificate, given as file paths, for new connections."""
         if self._context is not None:
             self._context.load_cert_chain(cert, key)
 
@@ -163,7 +163,7 @@ class KubeletServer:
     def _printed(
         self, latest: Callable[[], Container], options: logs.LogOptions
     ) -> AsyncIterator[bytes]:
-        """What the container has printed; `latest` tells how it is now."""
+        """Stream a container's log. `latest` returns the container's current state."""
         path, clock = latest().log_path, self._seams.clock
         return logs.read(path, options, clock, lambda: latest().running)
 
@@ -184,12 +184,12 @@ def waiting_reason(pods: Sequence[Object], key: str, container: str) -> str:
 
 
 def flag(query: Mapping[str, str], name: str) -> bool:
-    """A boolean as the API writes it; present without a value means true."""
+    """Parse a boolean query parameter. A parameter without a value is true."""
     return name in query and query[name].lower() not in ("false", "0", "f")
 
 
 def log_options(query: Mapping[str, str], now_s: float) -> logs.LogOptions:
-    """Raises ValueError for numbers and times that are none, or negative."""
+    """Parse log options. Raises ValueError for invalid or negative numbers and times."""
 
     def number(name: str) -> int | None:
         value = int(query[name]) if query.get(name) else None

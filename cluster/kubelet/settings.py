@@ -1,4 +1,4 @@
-"""Settings of a kubelet. `configuration` makes many of them from a KubeletConfiguration."""
+"""The settings of a kubelet. `configuration` derives many from a KubeletConfiguration."""
 
 from __future__ import annotations
 
@@ -13,124 +13,124 @@ Amounts = Mapping[str, str]
 @dataclass(frozen=True, kw_only=True)
 class KubeletSettings:
     node_name: str
-    """The name of its Node."""
+    """The name of the Node."""
     node_ip: str
-    """The node's address, where its server listens."""
+    """The node's address, on which its server listens."""
     port: int = 10250
-    """Of its server."""
+    """The port of its server."""
     data_dir: str
-    """Pods with their volumes and logs; survives restarts."""
+    """The directory for pods, volumes and logs. It survives restarts."""
     pod_cidr: str
-    """The range that its pods get addresses from, or one of each IP family."""
+    """The node's pod CIDR, or one per IP family."""
     client: Section
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     tls: Section | None = None
-    """The certificate of its server: the files `ca`, `cert`, `key`."""
+    """Serving certificate: the files `ca`, `cert` and `key`."""
     rotate_certificates: bool = False
-    """Whether it has both certificates renewed in time."""
+    """Whether to rotate the client and serving certificates."""
     labels: Mapping[str, str] | None = None
-    """More labels of its Node."""
+    """Additional labels for the Node."""
     capacity: Amounts | None = None
-    """What the node has, where that is not what the machine has."""
+    """Overrides for the capacity that is detected on the host."""
     ray_account: str = ""
     """The cluster name under which pods' requests are reserved in Ray; "" reserves nothing."""
     kube_reserved: Amounts | None = None
-    """Kept from pods, for the parts of Kubernetes."""
+    """Resources reserved for Kubernetes components."""
     system_reserved: Amounts | None = None
-    """Kept from pods, for the machine."""
+    """Resources reserved for the host's system."""
     cloud_provider: str = ""
-    """`external`: a cloud-controller-manager initialises the Node."""
+    """`external` if a cloud controller manager initializes the Node."""
     lease_s: float = 40.0
-    """For how long each renewal of its Lease holds."""
+    """The duration of the node's Lease."""
     status_s: float = 60.0
-    """How often it reports a status that has not changed."""
+    """How often to report an unchanged status."""
     cluster_dns: str = ""
-    """Address of the cluster DNS."""
+    """The address of the cluster DNS server."""
     cluster_domain: str = "cluster.local"
-    """Domain of Services."""
+    """The cluster domain."""
     resolv_conf: str | None = None
-    """The file with the machine's name servers; "" for none."""
+    """The file with the host's name servers, or "" for none."""
     runtime: str = "process"
-    """Who runs containers: `process`, `cri`, `docker`."""
+    """The container runtime: `process`, `cri` or `docker`."""
     oci_runtime: str = "builtin"
     """The executor of `process`: `builtin`, `auto` (runc or crun if one works), or a handler."""
     oci_handlers: Mapping[str, Sequence[str]] | None = None
     """More RuntimeClass handlers for `process`: the command of an OCI runtime, by name."""
     runtime_endpoint: str = ""
-    """The socket of `cri` and `docker`."""
+    """The socket for the `cri` and `docker` runtimes."""
     sandbox_image: str = ""
-    """What holds the namespaces of pods, for `docker`."""
+    """The image of pod sandboxes, for `docker`."""
     pod_network: str = "host"
-    """`own` (a namespace for each pod), `cni`, or `host`."""
+    """`own` (a namespace per pod), `cni` or `host`."""
     network: Section | None = None
-    """The cluster's ranges, where pods have networks of their own."""
+    """The cluster's CIDRs, if pods have their own networks."""
     image_store: str = ""
-    """Folder of the images, which nodes may share; `images` in `data_dir` if unset."""
+    """The image directory, which nodes may share. The default is `images` in `data_dir`."""
     registries: Section | None = None
-    """How registries are reached: see [images](images.md)."""
+    """Registry settings. See [images](images.md)."""
     proxies: Section | None = None
-    """Between the node and registries."""
+    """HTTP proxies for reaching registries."""
     host_files: str = "always"
-    """When containers run on the machine's own files: `never`, `offline`, `always`."""
+    """When containers run on the host's files: `never`, `offline` or `always`."""
     private: Sequence[str] = ()
-    """Folders that containers do not see."""
+    """Host directories that are hidden from containers."""
     mounts: Section | None = None
     """Host paths that hostPath and local volumes find at another path: `path`, `read_only`."""
     cdi_folders: Sequence[str] = ("/etc/cdi", "/var/run/cdi")
-    """Where drivers describe devices; what the last says counts most."""
+    """The directories with CDI specs. Later ones take precedence."""
     image_gc: Section | None = None
-    """When images go: `high_percent` (85), `low_percent` (80), `min_age_s` (120), `max_age_s`."""
+    """Image GC: `high_percent` (85), `low_percent` (80), `min_age_s` (120), `max_age_s`."""
     image_credentials: Section | None = None
-    """For which images here pods show credentials: `policy` and `allowlist`, as upstream's."""
+    """Credential verification for present images: `policy` and `allowlist`, as upstream."""
     credential_providers: Section | None = None
-    """Programs that know credentials of registries: `config` (a file) and `folder`."""
+    """Credential provider plugins: `config` (a file) and `folder`."""
     cpu_manager: Section | None = None
-    """Whether containers get processors alone: `policy` (`static`), `options`, `reserved`."""
+    """Exclusive CPUs for containers: `policy` (`static`), `options`, `reserved`."""
     alignment: str = "none"
-    """With NUMA nodes: upstream's `topologyManagerPolicy`, for machines that have one."""
+    """Upstream's `topologyManagerPolicy`. Only hosts with one NUMA node support it."""
     cgroups: bool = True
-    """Whether pods are limited by control groups."""
+    """Whether to limit pods with cgroups."""
     may_swap: bool = False
-    """Whether containers of burstable pods have a share of the swap, with control groups v2."""
+    """Whether containers of Burstable pods may use swap. Requires cgroup v2."""
     unsafe_sysctls: Sequence[str] | None = None
     """The unsafe sysctls that pods may set; if unset, all namespaced ones."""
     pod_pids_max: int = 4096
-    """Processes in a pod."""
+    """The maximum number of processes per pod."""
     log_size_bytes_max: int = 10 << 20
-    """After how much a container's log is rotated."""
+    """The size at which a container's log is rotated."""
     log_files_max: int = 5
-    """How many files of it are kept."""
+    """The number of log files to keep per container."""
     backoff_initial_s: float = 10.0
-    """How long a container that failed waits at first."""
+    """The initial restart back-off of a failed container."""
     backoff_max_s: float = 300.0
-    """How long it waits at most."""
+    """The maximum restart back-off."""
     static_pod_path: str = ""
-    """Folder of manifests that it runs without the API; `manifests` in `data_dir` if unset."""
+    """The directory of static pod manifests. The default is `manifests` in `data_dir`."""
     static_pod_period_s: float = 5.0
-    """How often it looks there."""
+    """How often to scan that directory."""
     eviction_hard: Amounts | None = None
-    """By signal: below this amount pods are ended at once."""
+    """Hard eviction thresholds by signal."""
     eviction_soft: Amounts | None = None
-    """By signal: below this amount pods are ended after `eviction_soft_grace_s`."""
+    """Soft eviction thresholds by signal, which apply after `eviction_soft_grace_s`."""
     eviction_soft_grace_s: Mapping[str, float] | None = None
-    """By signal."""
+    """The grace periods of the soft thresholds, by signal."""
     eviction_minimum_reclaim: Amounts | None = None
-    """By signal: how much more must be free before the pressure is over."""
+    """By signal: how much must be free beyond the threshold to clear the pressure."""
     eviction_period_s: float = 10.0
-    """How often the signals are looked at."""
+    """How often to check the eviction signals."""
     eviction_transition_s: float = 300.0
-    """How long a pressure is reported after its end."""
+    """How long a pressure condition lasts after the pressure is gone."""
     eviction_grace_max_s: float = 30.0
-    """How long pods may take to end, after a soft threshold."""
+    """The maximum pod grace period for evictions under a soft threshold."""
     observe: Callable[[], Any] | None = None
-    """For tests: stands in for what is measured."""
+    """Replaces the measurement of eviction signals in tests."""
     log_query: bool = False
-    """Whether its server tells the logs of the machine's services."""
+    """Whether the server allows queries for the logs of the host's services."""
     shutdown_grace_s: float = 30.0
-    """How long pods have to end when the machine shuts down."""
+    """The total time that pods have to stop when the host shuts down."""
     shutdown_grace_critical_s: float = 10.0
-    """The part of it that is left to critical pods."""
+    """The part of that time that is reserved for critical pods."""
     ship_logs: Section | None = None
-    """Where logs are sent: `url`, `format`, `headers`, `ca`, `period_s`."""
+    """Where to send logs: `url`, `format`, `headers`, `ca`, `period_s`."""
     ship_metrics: Section | None = None
-    """Where metrics are sent, with the same settings."""
+    """Where to send metrics, with the same settings."""

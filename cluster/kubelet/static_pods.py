@@ -1,6 +1,7 @@
-"""Static pods: runs the pods in a folder's files, and shows each in the API by a mirror pod.
+"""Static pods: runs the pods in a directory's files, and creates a mirror pod for each.
 
-They need no API server. What is done to a mirror changes nothing here: a deleted one comes again.
+They do not need an API server. Changes to a mirror pod have no effect, and a deleted one is
+recreated.
 """
 
 from __future__ import annotations
@@ -29,11 +30,11 @@ _FILES_MAX = 500
 
 
 class BadManifest(Exception):
-    """A file that is no pod; the message says why."""
+    """A file is not a valid pod manifest."""
 
 
 def parse(data: bytes, node_name: str, now_s: float, path: str = "manifest") -> Object:
-    """The pod of a file (YAML or JSON). Its uid is a hash of all that counts."""
+    """Parse a YAML or JSON manifest. The pod's UID is a hash of its contents."""
     try:
         pod = config_files.parse(data, path, lenient=True)
     except ValueError as error:
@@ -66,7 +67,7 @@ def full_name(pod: Object) -> str:
 
 
 def mirror(pod: Object, node: Object) -> Object:
-    """What the API is to show for a static pod."""
+    """Build the mirror pod of a static pod."""
     metadata = {k: v for k, v in pod["metadata"].items() if k in ("name", "namespace", "labels")}
     uid = pod["metadata"]["uid"]
     metadata["annotations"] = pod["metadata"]["annotations"] | {MIRROR: uid}
@@ -76,7 +77,7 @@ def mirror(pod: Object, node: Object) -> Object:
 
 
 class StaticPods:
-    """`on_add(pod)` and `on_remove(uid)` follow the folder; `own_node()` may be None."""
+    """Scans the directory and calls `on_add(pod)` and `on_remove(uid)`."""
 
     def __init__(
         self,
@@ -100,11 +101,11 @@ class StaticPods:
 
     @property
     def pods(self) -> Mapping[str, Object]:
-        """By uid."""
+        """The static pods by UID."""
         return {pod["metadata"]["uid"]: pod for _, pod in self._read.values()}
 
     def start(self) -> None:
-        """The files are read before it returns."""
+        """Read the files once before returning, and then keep scanning."""
         self.look()
         self._tasks.keep("static pods", self._run)
 
@@ -112,17 +113,17 @@ class StaticPods:
         await self._tasks.stop()
 
     def api_is_known(self) -> None:
-        """All mirrors that the API has were told."""
+        """Record that all existing mirror pods have been reported."""
         self._synced = True
 
     def mirror_of(self, uid: str) -> Object | None:
-        """The mirror as the API shows it; None where there is none that fits."""
+        """Return a static pod's current mirror pod, or None if there is no matching one."""
         pod = self.pods.get(uid)
         found = self._mirrors.get(full_name(pod)) if pod is not None else None
         return found if found is not None and _hash(found) == uid else None
 
     def saw_mirror(self, kind: str, pod: Object) -> None:
-        """The API added, changed or deleted a mirror."""
+        """Handle an add, update or delete event of a mirror pod."""
         if kind == "delete":
             self._mirrors.pop(full_name(pod), None)
         else:
@@ -136,7 +137,7 @@ class StaticPods:
                 await self._show()
 
     def look(self) -> None:
-        """Read what is new in the folder. A file that cannot be read leaves its pod as it is."""
+        """Scan the directory. A file that cannot be read leaves its pod unchanged."""
         try:
             names = sorted(n for n in os.listdir(self._folder) if not n.startswith("."))[
                 :_FILES_MAX
@@ -157,7 +158,7 @@ class StaticPods:
                 return
             pod = parse(data, self._node_name, self._seams.clock.wall(), name)
         except (BadManifest, OSError) as error:
-            log.warning("static pod %s: %s", name, error)
+            log.warning("failed to load static pod %s: %s", name, error)
             return
         old = known[1]["metadata"]["uid"] if known else ""
         self._read[name] = (data, pod)
@@ -167,7 +168,7 @@ class StaticPods:
             self._on_add(pod)
 
     async def _show(self) -> None:
-        """Make what mirrors are missing; delete those of nothing, of another pod, or half gone."""
+        """Create missing mirror pods, and delete orphaned, outdated and terminating ones."""
         node = self._own_node()
         wanted = {full_name(pod): pod for pod in self.pods.values()}
         try:
@@ -180,14 +181,14 @@ class StaticPods:
                 if name not in self._mirrors and node is not None:
                     await self._create(pod, node)
         except (ApiError, ClientError) as error:
-            log.warning("mirrors of static pods: %s; trying again", error)
+            log.warning("failed to update mirror pods, will retry: %s", error)
 
     async def _create(self, pod: Object, node: Object) -> None:
         wanted = mirror(pod, node)
         try:
             await self._client.create("pods", wanted, wanted["metadata"]["namespace"])
         except ApiError as error:
-            if error.code != 409:  # it is on its way to us
+            if error.code != 409:  # It exists, and its event will arrive.
                 raise
 
 

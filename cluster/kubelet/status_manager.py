@@ -1,4 +1,4 @@
-"""Sends pod statuses to the API: only the newest, one request per pod at a time."""
+"""Sends pod statuses to the API server: only the latest, and one request per pod at a time."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _CONCURRENT_MAX = 16
 
 
 class StatusManager:
-    """A status is never overwritten by an older one, nor given to another pod of that name."""
+    """Never replaces a status with an older one, or writes it to another pod of the same name."""
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client = client
@@ -35,7 +35,7 @@ class StatusManager:
         self._slots = asyncio.Semaphore(_CONCURRENT_MAX)
 
     def set(self, pod: Object, status: Object, patience_s: float = 0.0) -> None:
-        """Send it after `patience_s`, unless a newer one has replaced it by then."""
+        """Send a status after `patience_s`, unless a newer one replaces it first."""
         uid = pod["metadata"]["uid"]
         if self._sent.get(uid) == status and uid not in self._wanted:
             return
@@ -56,7 +56,7 @@ class StatusManager:
             timer.cancel()
 
     async def flush(self, uid: str) -> None:
-        """Return once everything set for the pod so far has been sent or has become moot."""
+        """Wait until the pod's pending status has been sent or is no longer needed."""
         self._begin(uid)
         if (task := self._sending.get(uid)) is not None:
             await asyncio.shield(task)
@@ -84,7 +84,7 @@ class StatusManager:
         del self._sending[uid]
 
     async def _send(self, uid: str, pod: Object, status: Object) -> bool:
-        """Whether nothing is left to do about this status."""
+        """Send a status. Return False if it must be retried."""
         metadata = pod["metadata"]
         name, namespace = metadata["name"], metadata["namespace"]
         try:
@@ -93,16 +93,18 @@ class StatusManager:
         except ApiError as error:
             if error.code == 404 or (error.code == 409 and await self._was_replaced(pod)):
                 return True
-            log.warning("status of pod %s/%s refused: %s", namespace, name, error)
+            log.warning(
+                "the API server rejected the status of pod %s/%s: %s", namespace, name, error
+            )
             return False
         except ClientError as error:
-            log.info("status of pod %s/%s not sent: %s", namespace, name, error)
+            log.info("failed to send the status of pod %s/%s: %s", namespace, name, error)
             return False
         self._sent[uid] = status
         return True
 
     async def _was_replaced(self, pod: Object) -> bool:
-        """Whether a conflict means that another pod has the name now."""
+        """Whether a conflict means that another pod now has the name."""
         try:
             return await is_gone(self._client, pod)
         except ClientError:
@@ -110,18 +112,18 @@ class StatusManager:
 
 
 def _as_patch(status: Object) -> Object:
-    """A patch merges these lists, so it has to say what is no longer in them."""
+    """Convert a status to a patch. Its lists are merged, so removals must be explicit."""
     return _with_removals(_with_addresses_replaced(status))
 
 
 def _with_addresses_replaced(status: Object) -> Object:
-    """A pod whose sandbox was made anew has other addresses, not more of them."""
+    """Replace the address lists, because a new sandbox has new addresses and not more."""
     lists = {name: status[name] for name in ("hostIPs", "podIPs") if name in status}
     return status | {name: [{"$patch": "replace"}, *ips] for name, ips in lists.items()}
 
 
 def _with_removals(status: Object) -> Object:
-    """Conditions of a resize are there only while they hold: a patch has to take them away."""
+    """Delete the resize conditions that no longer apply."""
     found = status.get("conditions") or []
     held = {condition["type"] for condition in found}
     gone = [{"$patch": "delete", "type": each} for each in CONDITIONS if each not in held]

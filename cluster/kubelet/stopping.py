@@ -1,4 +1,4 @@
-"""Cancels what a pod waits for once it is to end."""
+"""Cancels a pod's pending operations once the pod is stopping."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 
 class Stopped(Exception):
-    """The pod is to end, so this is not needed any more."""
+    """The operation was abandoned because the pod is stopping."""
 
 
 class Stopping:
@@ -24,7 +24,7 @@ class Stopping:
 
     @contextlib.asynccontextmanager
     async def interrupts(self) -> AsyncIterator[None]:
-        """Cancel the body once the pod is to end. Raises Stopped then."""
+        """Cancel the body and raise Stopped once the pod is stopping."""
         if self.is_set:
             raise Stopped
         scope = asyncio.timeout(None)

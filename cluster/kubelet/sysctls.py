@@ -1,4 +1,4 @@
-"""Which sysctls a pod may set on this node. Pure."""
+"""Checks which sysctls a pod may set on this node. Pure."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from cluster.machinery.podsecurity.baseline import SYSCTLS
 
 
 def with_dots(name: str) -> str:
-    """The name in the form that runtimes take: "net/ipv4/conf/eth0.1/x" is
-    "net.ipv4.conf.eth0/1.x". The first separator tells which form a name has.
+    """Convert a name to the dotted form: "net/ipv4/conf/eth0.1/x" to "net.ipv4.conf.eth0/1.x".
+
+    The first separator determines which form a name has.
     """
     first = next((character for character in name if character in "./"), ".")
     return name.translate(SWAPPED) if first == "/" else name
 
 
 def forbidden(pod: Object, allowed: Sequence[str] | None) -> str:
-    """Why the node does not take the pod, or "".
+    """Return why the node rejects the pod's sysctls, or "".
 
-    `allowed`: the unsafe ones, by name or by "prefix*"; None: every one that pods have for
-    themselves.
+    `allowed` lists unsafe sysctls by name or "prefix*". None allows all namespaced sysctls.
     """
     if allowed is None:
         return ""

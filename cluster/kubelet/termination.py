@@ -1,4 +1,4 @@
-"""Termination messages of containers: from their file, or from the end of their log."""
+"""Reads containers' termination messages from their file or from the end of their log."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _LOG_LINES_MAX, _LOG_SIZE_BYTES_MAX = 80, 2048
 
 
 class TerminationMessages:
-    """Of one pod."""
+    """Reads the termination messages of one pod."""
 
     def __init__(self, data_dir: str, uid: str) -> None:
         self._folder = os.path.join(data_dir, "pods", uid, "messages")

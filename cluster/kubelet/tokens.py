@@ -1,4 +1,4 @@
-"""Service account tokens for the pods of this node: requested, cached, renewed in time."""
+"""Requests, caches and renews the service account tokens of this node's pods."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 TOKENS = "serviceaccounts/token"
-"""The kind of reference by which a volume names a token; its name is `reference`."""
+"""The kind of a volume's reference to a token. `reference` builds its name."""
 OLD = 0.8
-"""Replace a token after this share of its life (as upstream's kubelet, or after a day)."""
+"""As upstream, a token is renewed after this fraction of its lifetime, or after a day."""
 MAX_AGE_S = 24 * 3600.0
 DEFAULT_S = 3600
 
 
 def reference(source: Object) -> tuple[str, str]:
-    """Of a projected serviceAccountToken."""
+    """Return the reference for a projected serviceAccountToken."""
     seconds = source.get("expirationSeconds") or DEFAULT_S
     return TOKENS, f"{seconds} {source.get('audience') or ''}"
 
@@ -30,14 +30,14 @@ class _Held:
 
 
 class Tokens:
-    """By pod and reference. What a pod held is forgotten with it."""
+    """Tokens by pod and reference. A pod's tokens are dropped with the pod."""
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client, self._seams = client, seams
         self._held: dict[str, dict[str, _Held]] = {}
 
     async def get(self, pod: Object, name: str) -> Object:
-        """The TokenRequest, answered. Raises ApiError or ClientError."""
+        """Return a TokenRequest with a valid token. Raises ApiError or ClientError."""
         held = self._held.setdefault(pod["metadata"]["uid"], {})
         found = held.get(name)
         if found is None or found.renew_s <= self._seams.clock.wall():
@@ -45,7 +45,7 @@ class Tokens:
         return found.token
 
     def due_s(self, uid: str) -> float | None:
-        """When (wall time) the first token of a pod has to be replaced."""
+        """Return the wall time at which a pod's first token must be renewed."""
         return min((held.renew_s for held in self._held.get(uid, {}).values()), default=None)
 
     def forget(self, uid: str) -> None:

@@ -1,7 +1,7 @@
-"""Ranges of user ids of the machine for pods with a user namespace of their own.
+"""Allocates host UID ranges to pods with their own user namespace.
 
-Each such pod has 65,536 that no other pod has: `DATA/pods/UID/users.json` keeps which, as long as
-the pod is there. Nodes that share a machine begin at different places.
+Each such pod gets 65,536 exclusive IDs, recorded in `DATA/pods/UID/users.json` for as long as the
+pod exists. Nodes that share a host start at different offsets.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ _FILE = "users.json"
 
 
 class UsersExhausted(Exception):
-    """No range is left."""
+    """No free range is left."""
 
 
 def first_of(data_dir: str, pod_uid: str, node: int) -> int:
-    """The user of the machine that is root in the pod. `node`: its number on the machine, from 0
-    to 255. Raises UsersExhausted."""
+    """Return the host UID of the pod's root user. Raises UsersExhausted.
+
+    `node` is the node's number on the host, from 0 to 255.
+    """
     known = {
         uid: record["slot"]
         for uid in records.pod_uids(data_dir)

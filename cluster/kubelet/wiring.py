@@ -1,4 +1,4 @@
-"""Creates the parts of a kubelet that look after the node's resources, from its config."""
+"""Builds a kubelet's resource managers from its config."""
 
 from __future__ import annotations
 
@@ -49,24 +49,24 @@ Report = Callable[[], Awaitable[None]]
 
 
 async def join_network(config: Config, data_dir: str) -> None:
-    """The node's part in the cluster's network, where that has one of its own. Raises OSError."""
+    """Set up the node's part of the pod network, if there is one. Raises OSError."""
     if ranges := config["network"]:
         wanted = NodeNetwork(config["pod_cidr"], **ranges)
         await asyncio.to_thread(node_network.set_up, data_dir, wanted)
 
 
 def node_ips(config: Config) -> Sequence[str]:
-    """The node's addresses. That of the second IP family is its own among its pods."""
+    """Return the node's addresses. For the second IP family, its pod gateway is used."""
     return [config["node_ip"], *gateways(config["pod_cidr"])[1:]]
 
 
 def resolvers(config: Config) -> Sequence[str]:
-    """The file that `resolv_conf` names; "" stands for none."""
+    """Return the candidate files for `resolv_conf`, where "" means none."""
     wanted = config["resolv_conf"]
     if wanted is None:
         return sandbox.RESOLVERS
     if wanted and not os.path.exists(wanted):
-        log.warning("resolvConf names %s, which is not there: pods have no name servers", wanted)
+        log.warning("resolvConf %s does not exist: pods have no name servers", wanted)
     return [wanted] if wanted else []
 
 
@@ -79,7 +79,7 @@ def evictions(
     report: Report,
     make_room: Report,
 ) -> EvictionManager:
-    """Raises ValueError for thresholds that are none."""
+    """Build the eviction manager. Raises ValueError for invalid thresholds."""
     settings = Settings(
         thresholds.parse(config),
         period_s=config["eviction_period_s"],
@@ -104,7 +104,7 @@ def shutdown(
 def shippers(
     seams: Seams, config: Config, data_dir: str, stats: StatsPages
 ) -> list[Shipper | MetricShipper]:
-    """Of logs and metrics, as far as they are to be sent anywhere. Raises ValueError."""
+    """Build the configured log and metric shippers. Raises ValueError."""
     found: list[Shipper | MetricShipper] = []
     name = config["node_name"]
     if wanted := config["ship_logs"]:
@@ -115,14 +115,14 @@ def shippers(
 
 
 def swap(config: Config, groups: Tree | None) -> Swap | None:
-    """Only control groups v2 can limit it by itself."""
+    """Return the node's swap, or None unless it is enabled and cgroup v2 can limit it."""
     if not config["may_swap"] or groups is None or groups.version != 2:
         return None
     return Swap(node_usage.memory()[0], node_usage.swap()[0])
 
 
 def cpus(config: Config, data_dir: str) -> CpuManager | None:
-    """None if there is nothing to manage, nor was. Raises ValueError for settings that are none."""
+    """Build the CPU manager, or return None if it was never used. Raises ValueError."""
     numa.check(config["alignment"])
     settings = CpuSettings(**(config["cpu_manager"] or {}))
     record = os.path.join(data_dir, cpu_manager.FILE)
@@ -150,29 +150,29 @@ def pod_groups(
             has_own_cpus=cpus.has_own if cpus is not None else lambda _uid: False,
         )
     except OSError as error:
-        log.warning("pods run without limits, there are no control groups: %s", error)
+        log.warning("cgroups are unavailable, so pods run without limits: %s", error)
         return None
 
 
 @dataclass(frozen=True)
 class NodeImages:
-    """What looks after the images of a node whose runtime has them."""
+    """The image components of a node whose runtime has images."""
 
     access: ImageAccess
     manager: ImageManager
     collector: ImageCollector
 
     async def report(self) -> list[dict[str, Any]]:
-        """For the node's status."""
+        """Return the image list for the node's status."""
         try:
             return reporting.of_node(await self.access.service.list())
-        except Exception:  # of whatever runtime; its own condition tells that it does not answer
-            log.warning("the images of the node cannot be listed", exc_info=True)
+        except Exception:  # Errors differ by runtime, and the Ready condition reports them.
+            log.warning("failed to list the node's images", exc_info=True)
             return []
 
 
 def handlers(runtime: Runtime) -> list[dict[str, Any]]:
-    """For the node's status."""
+    """Return the runtime handlers for the node's status."""
     return [
         node_object.handler(
             name,
@@ -186,7 +186,7 @@ def handlers(runtime: Runtime) -> list[dict[str, Any]]:
 def credential_providers(
     config: Config, client: Client, seams: Seams
 ) -> CredentialProviders | None:
-    """Raises ValueError for a configuration that is none."""
+    """Build the credential providers. Raises ValueError for an invalid configuration."""
     given = config["credential_providers"]
     if not given:
         return None
@@ -202,7 +202,7 @@ def images(
     events: EventRecorder,
     providers: CredentialProviders | None,
 ) -> NodeImages | None:
-    """Raises ValueError for settings of images that are none."""
+    """Build the image components. Raises ValueError for invalid settings."""
     if runtime.images is None:
         return None
     kind, clock = config["runtime"], seams.clock
@@ -215,7 +215,7 @@ def images(
 def image_collector(
     access: ImageAccess, seams: Seams, config: Config, events: EventRecorder
 ) -> ImageCollector:
-    """Raises ValueError for thresholds (`image_gc`) that are none."""
+    """Build the image collector. Raises ValueError for invalid `image_gc` thresholds."""
     metadata = {"name": config["node_name"], "uid": config["node_name"]}
     node = {"kind": "Node", "apiVersion": "v1", "metadata": metadata}
     collector = ImageCollector(

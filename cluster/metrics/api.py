@@ -1,4 +1,4 @@
-"""The paths of metrics.k8s.io: objects, discovery, OpenAPI, health."""
+"""The endpoints of metrics.k8s.io: objects, discovery, OpenAPI and health."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ class MetricsApi:
         self._delegation, self._samples = delegation, samples
         self._documents: dict[str, bytes] = {}
         self.found = False
-        """Whether an API server has asked what is served here: from then on it leads here."""
+        """Whether an API server has fetched discovery, after which it routes requests here."""
 
     async def handle(self, request: Request) -> Response:
-        """Never raises, except for cancellation."""
+        """Handle a request. Every error becomes a response."""
         try:
             return await self._answer(request)
         except Exception as error:
@@ -90,7 +90,7 @@ class MetricsApi:
         return found
 
     async def _about(self, plural: str, namespace: str, labels: str, fields: str) -> list[Object]:
-        """Metadata of what is selected, as the API server's cache has it."""
+        """List the metadata of the selected objects from the API server's cache."""
         page = await self._client.list(
             plural,
             namespace,

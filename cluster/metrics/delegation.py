@@ -1,4 +1,4 @@
-"""Who asks and whether they may: the cluster's API server says both, as for every extension."""
+"""Delegates authentication and authorization to the cluster's API server."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ REVIEWS = resources.find("authorization.k8s.io/v1/subjectaccessreviews")
 
 
 class Delegation:
-    """Answers are kept for a few seconds. Raises ApiError and what the client raises."""
+    """Checks requests and caches decisions for a few seconds. Raises ApiError and ClientError."""
 
     def __init__(self, client: Client, seams: Seams, request_header: Mapping[str, Any]) -> None:
-        """`request_header`: see `FrontProxyAuthenticator`."""
+        """For `request_header`, see `FrontProxyAuthenticator`."""
         self._client, self._clock = client, seams.clock
         self._front = FrontProxyAuthenticator(request_header)
         self._known: dict[Attributes, tuple[float, bool]] = {}
 
     async def identify(self, request: Request) -> User:
-        """Whom the front proxy vouches for; 401 for everybody else."""
+        """Return the user that the front proxy authenticated. Raises a 401 otherwise."""
         user = await self._front.identify(request)
         if user is None:
             raise status.unauthorized()
         return user
 
     async def check(self, asked: Attributes) -> None:
-        """403 if the user may not."""
+        """Raise a 403 unless the user is authorized."""
         if MASTERS in asked.user.groups:
             return
         known = self._known.get(asked)

@@ -1,4 +1,4 @@
-"""Reading Prometheus' text form, as far as kubelets write it (pure)."""
+"""Parses the subset of the Prometheus text format that kubelets write. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ESCAPES = {"\\\\": "\\", '\\"': '"', "\\n": "\n"}
 
 
 class Sample(NamedTuple):
-    """`at_s` is 0 where the line has no time."""
+    """One sample. `at_s` is 0 if the line has no timestamp."""
 
     name: str
     labels: dict[str, str]
@@ -21,8 +21,8 @@ class Sample(NamedTuple):
 
 
 def parse(text: str) -> Iterator[Sample]:
-    """Comments and lines that cannot be read are passed over."""
-    known: dict[str, dict[str, str]] = {}  # several metrics have the same labels
+    """Yield the samples, skipping comments and malformed lines."""
+    known: dict[str, dict[str, str]] = {}  # Several metrics have the same labels.
     for line in text.splitlines():
         match = None if line.startswith("#") else _LINE.fullmatch(line)
         if match is None:

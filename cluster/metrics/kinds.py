@@ -1,4 +1,4 @@
-"""NodeMetrics and PodMetrics: their names, schemas, columns and objects (pure)."""
+"""The names, schemas, table columns and objects of NodeMetrics and PodMetrics. Pure."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ SCHEMAS = (
 
 
 def node(about: Object, used: Used) -> Object:
-    """`about`: the node's metadata."""
+    """Build a NodeMetrics object. `about` is the node's metadata."""
     return {**_head("NodeMetrics", about, used), "usage": _usage(used)}
 
 
 def pod(about: Object, used: Mapping[str, Used]) -> Object:
-    """`about`: the pod's metadata; `used` by container, not empty."""
+    """Build a PodMetrics object from the pod's metadata and the usage of each container."""
     earliest = min(used.values(), key=lambda each: each.at_s)
     containers = [{"name": n, "usage": _usage(each)} for n, each in sorted(used.items())]
     return {**_head("PodMetrics", about, earliest), "containers": containers}

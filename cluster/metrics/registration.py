@@ -1,4 +1,4 @@
-"""Makes itself known: a Service with this server's address, and the APIService that leads to it."""
+"""Registers the metrics server through a Service and an APIService."""
 
 from __future__ import annotations
 
@@ -22,10 +22,11 @@ STARTED = "raykube.io/started-at"
 
 
 def objects(host: str, port: int, started: str) -> list[tuple[str, Object]]:
-    """(resource, object). `started`: when this server did, so that endpoints change with it and API
-    servers look at it at once.
+    """Return the (resource, object) pairs to apply.
 
-    The APIService is that of upstream's add-on, so that applying its manifest is no conflict.
+    `started` is the server's start time. It changes the endpoints on each restart, so that API
+    servers check the server immediately. The APIService matches upstream's add-on, so applying the
+    add-on's manifest causes no conflict.
     """
     api_service = {
         "service": {"name": NAME, "namespace": NAMESPACE, "port": 443},
@@ -65,15 +66,15 @@ def _object(resource: str, name: str, labels: dict[str, str], rest: Object) -> O
 
 
 class Registration:
-    """Keeps the objects: who deletes one gets it back, and who changes one has it as changed."""
+    """Recreates the objects when they are deleted, but keeps changes that users make to them."""
 
     def __init__(self, client: Client, seams: Seams, wanted: list[tuple[str, Object]]) -> None:
         self._client, self._seams, self._wanted = client, seams, wanted
         self.replaced = False
-        """Whether the APIService leads to somebody else's server, as prometheus-adapter's does."""
+        """Whether the APIService points to another server, such as prometheus-adapter."""
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Reconcile the objects until cancelled."""
         while True:
             kept = [await self._keep(resource, obj) for resource, obj in self._wanted]
             await self._seams.clock.sleep(AGAIN_S if all(kept) else RETRY_S)
@@ -83,14 +84,14 @@ class Registration:
             changed = await self._is_changed(resource, obj)
         except (ApiError, ClientError) as error:
             name = obj["metadata"]["name"]
-            log.info("%s %s is not registered yet: %s", resource, name, error)
+            log.info("failed to register %s %s, will retry: %s", resource, name, error)
             return False
         if resource == API_SERVICES:
             self.replaced = changed
         return True
 
     async def _is_changed(self, resource: str, obj: Object) -> bool:
-        """Apply it, unless somebody else has set one of its fields to another value."""
+        """Apply the object. Return True if another manager has changed one of its fields."""
         name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
         try:
             await self._client.patch(resources.find(resource), name, obj, namespace, kind="apply")

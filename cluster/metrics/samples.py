@@ -1,4 +1,4 @@
-"""The last two measurements of each node and container, and what was used between (pure)."""
+"""Keeps the last two samples of each node and container and computes their usage. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.metrics.exposition import Sample
 MIN_WINDOW_S = 0.9
 """The shortest time between two samples for which a rate is computed."""
 FRESH_S = 60.0
-"""A container as young as that, measured once only, is measured from its start."""
+"""A container that is younger than this and has one sample is measured from its start."""
 STALE_S = 120.0
 """Drop a node's samples if it has not reported newer ones for this long."""
 
@@ -20,7 +20,7 @@ PodKey = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """Processor seconds so far, bytes now."""
+    """One sample: cumulative CPU seconds and current memory in bytes."""
 
     at_s: float
     cpu_s: float
@@ -30,7 +30,7 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class Used:
-    """Between two points, `window_s` apart, of which the later one is `at_s`."""
+    """The usage between two samples that are `window_s` apart. The later one is from `at_s`."""
 
     cores: float
     memory_bytes: int
@@ -40,14 +40,14 @@ class Used:
 
 @dataclass
 class Measured:
-    """What one scrape of one node has told."""
+    """The samples from one scrape of one node."""
 
     node: Point | None = None
     containers: dict[PodKey, dict[str, Point]] = field(default_factory=dict)
 
 
 def measured(samples: Iterable[Sample], now_s: float) -> dict[str, Measured]:
-    """By node, where samples name one; else under "". `now_s` is the time of samples without."""
+    """Group samples by their node label ("" without one). `now_s` is the default timestamp."""
     found: dict[tuple[str, str, str, str], dict[str, Sample]] = {}
     for sample in samples:
         owner, _, what = sample.name.partition("_")
@@ -78,7 +78,7 @@ def _point(parts: Mapping[str, Sample], now_s: float) -> Point | None:
 
 
 def used(last: Point, before: Point | None) -> Used | None:
-    """None if there is nothing to compare with yet."""
+    """Compute the usage between two samples, or return None if there is no baseline yet."""
     if before is None or before.cpu_s > last.cpu_s or before.started_at_s != last.started_at_s:
         age_s = last.at_s - last.started_at_s
         if not last.started_at_s or age_s > FRESH_S:
@@ -92,14 +92,14 @@ def used(last: Point, before: Point | None) -> Used | None:
 
 
 class Samples:
-    """By node, so that a node that is gone takes its pods along."""
+    """Samples by node, so that removing a node also removes its pods."""
 
     def __init__(self) -> None:
         self._last: dict[str, Measured] = {}
         self._before: dict[str, Measured] = {}
 
     def put(self, node: str, found: Measured) -> None:
-        """A repeated measurement (the kubelet keeps them for a moment) is left out."""
+        """Store a scrape. A repeated sample, which the kubelet has cached, is ignored."""
         last = self._last.get(node)
         if last is not None and last.node and found.node:
             if found.node.at_s - last.node.at_s < MIN_WINDOW_S:
@@ -108,7 +108,7 @@ class Samples:
         self._last[node] = found
 
     def keep(self, nodes: Iterable[str]) -> None:
-        """Forget all others."""
+        """Drop the samples of all nodes except `nodes`."""
         for gone in self._last.keys() - set(nodes):
             self._last.pop(gone)
             self._before.pop(gone, None)
@@ -120,7 +120,7 @@ class Samples:
         return used(last.node, before.node) if now_s - last.node.at_s < STALE_S else None
 
     def pods(self, now_s: float) -> Iterator[tuple[PodKey, dict[str, Used]]]:
-        """Only pods of whose containers all is known."""
+        """Yield the usage of the pods whose containers all have a result."""
         for node, last in self._last.items():
             old = self._before.get(node) or Measured()
             for key, points in last.containers.items():

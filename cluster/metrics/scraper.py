@@ -1,4 +1,4 @@
-"""Asks every kubelet what its node and containers use, all at once but for a limit."""
+"""Scrapes resource usage from all kubelets, with bounded concurrency."""
 
 from __future__ import annotations
 
@@ -26,24 +26,25 @@ log = logging.getLogger(__name__)
 
 PATH = "/metrics/resource"
 PATH_ANNOTATION = "metrics.k8s.io/resource-metrics-path"
-"""Of a Node, as upstream's metrics-server reads it: another path. "" says that it tells nothing."""
+"""A Node annotation that overrides the path, as in metrics-server. "" disables scraping."""
 SHARED_ANNOTATION = "metrics.raykube.dev/shared-path"
-"""Of a Node whose server speaks for others, too: where one answer has the usage of all of them,
-each sample with a label `node`."""
+"""A Node annotation with a path that reports the usage of several nodes in one response. Each
+sample has a `node` label.
+"""
 KUBELET_PORT = 10250
 AT_ONCE = 32
 TIMEOUT_S = 10.0
 FIRST_S = 2.0
-"""A rate needs two measurements: the second one comes soon."""
+"""Delay before the second scrape. It is short because a rate needs two samples."""
 BACKOFF_MAX_S = 300.0
 MAX_BYTES = 64 << 20
 LARGE_BYTES, SELDOM_ROUNDS = 1 << 20, 4
-"""Ask for large answers (thousands of nodes) less often: one more round for each LARGE_BYTES."""
+"""Scrape large responses (thousands of nodes) less often: skip one round per LARGE_BYTES."""
 
 
 @dataclass(frozen=True)
 class _Place:
-    """Where one or more nodes are asked."""
+    """A scrape target, which reports on one or more nodes."""
 
     host: str
     port: int
@@ -52,14 +53,14 @@ class _Place:
 
 @dataclass
 class _Pause:
-    """`again_s`: not before this time; `failures`: in a row."""
+    """A target's back-off: its consecutive failures and the time of the next attempt."""
 
     failures: int = 0
     again_s: float = 0.0
 
 
 class Scraper:
-    """Follows the nodes, of which it keeps addresses only."""
+    """Watches the nodes, keeping only their addresses, and scrapes them."""
 
     def __init__(
         self,
@@ -69,7 +70,7 @@ class Scraper:
         samples: Samples,
         resolution_s: float,
     ) -> None:
-        """`tls`: with the certificate that kubelets are shown."""
+        """`tls` holds the client certificate for kubelets."""
         self._seams, self._tls, self._samples = seams, tls, samples
         self._resolution_s = resolution_s
         self._nodes: dict[str, _Place] = {}
@@ -131,7 +132,7 @@ class Scraper:
             await self._pause()
 
     async def _pause(self) -> None:
-        """Until the next round; a node that has just come is not kept waiting."""
+        """Wait for the next round, or less if a node has just been added."""
         soon = min(FIRST_S, self._resolution_s)
         if self.rounds < 2:
             await self._seams.clock.sleep(soon)
@@ -153,11 +154,11 @@ class Scraper:
                 failures = pause.failures + 1
                 wait_s = exponential_s(failures + 1, self._resolution_s, BACKOFF_MAX_S)
                 self._pauses[place] = _Pause(failures, now_s + wait_s)
-                log.info("node %s does not tell what it uses: %s", ", ".join(names[:3]), error)
+                log.info("failed to scrape node %s: %s", ", ".join(names[:3]), error)
                 return
         rounds = min(SELDOM_ROUNDS, len(text) // LARGE_BYTES)
         self._pauses[place] = _Pause(again_s=now_s + (rounds - 0.5) * self._resolution_s)
-        # of thousands of nodes it takes a while
+        # Parsing the samples of thousands of nodes would block the event loop.
         found = await asyncio.to_thread(_measured, text, self._seams.clock.wall())
         for name in names:
             if (own := found.get(name) or found.get("")) is not None:
@@ -176,7 +177,7 @@ class Scraper:
 
 
 class _NoMetricsError(Exception):
-    """An answer that is none."""
+    """The response does not contain metrics."""
 
 
 def _measured(text: str, now_s: float) -> dict[str, Measured]:
@@ -184,7 +185,7 @@ def _measured(text: str, now_s: float) -> dict[str, Measured]:
 
 
 def _place(node: meta.Object) -> _Place | None:
-    """None if it is not known yet, or the node tells nothing."""
+    """Return the node's scrape target, or None if it is unknown or scraping is disabled."""
     annotations = node["metadata"].get("annotations") or {}
     path = annotations.get(SHARED_ANNOTATION) or annotations.get(PATH_ANNOTATION, PATH)
     status = node.get("status") or {}

@@ -1,4 +1,4 @@
-"""The component: scrapes, serves, registers itself."""
+"""The metrics server component, which scrapes, serves the API and registers itself."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ from cluster.metrics.scraper import Scraper
 @dataclass(frozen=True, kw_only=True)
 class MetricsServerSettings:
     name: str
-    """Of this server."""
+    """Name of this server."""
     address: str
-    """`host:port` to listen at."""
+    """`host:port` to listen on."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`, also for kubelets."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`. Also used for kubelets."""
     tls: Mapping[str, Any]
-    """The certificate of its server: the files `ca`, `cert`, `key`."""
+    """Serving certificate: the files `ca`, `cert` and `key`."""
     request_header: Mapping[str, Any]
-    """The API servers before it: `ca`, `allowed_names`."""
+    """Authentication of the API servers that proxy to it: `ca`, `allowed_names`."""
     resolution_s: Annotated[float, POSITIVE] = 15.0
-    """How often kubelets are asked."""
+    """Interval between scrapes."""
 
 
 class MetricsServer:
-    """Its certificate must have the name `registration.HOST`."""
+    """The metrics server. Its certificate must be valid for `registration.HOST`."""
 
     def __init__(self) -> None:
         self.address: str | None = None
@@ -69,7 +69,7 @@ class MetricsServer:
         self._tasks.keep("registration", self._registration.run)
 
     async def health(self) -> Health:
-        """Ready once the API has found it, or another server has taken its place."""
+        """Report ready once an API server has discovered this server or another replaces it."""
         facts = {"nodes": self._scraper.nodes, "scrapes": self._scraper.rounds}
         ready = self._api.found or self._registration.replaced
         return Health(ready, "" if ready else "metrics: not registered yet", facts)

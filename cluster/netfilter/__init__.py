@@ -1,5 +1,5 @@
-"""The network of the machine's kernel: how nodes and proxies talk to it.
+"""Access to the host's kernel networking, for nodes and proxies.
 
-Belongs here: links, addresses and routes; running `nft` and iptables, what to tell them for a
-change; IPVS; connection tracking. Does not belong here: what the rules are for.
+This package handles links, addresses, routes, nftables, iptables, IPVS and connection tracking. The
+meaning of the rules is defined elsewhere.
 """

@@ -1,4 +1,4 @@
-"""Chains of iptables that are kept as wanted, beside those of others."""
+"""Keeps a set of iptables chains up to date without touching other programs' chains."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from cluster.netfilter.objects import Objects, union
 
 
 class Chains(IncrementalRules):
-    """`base`: what is there from the beginning. All their names begin with the prefix that
-    `iptables.prefix` gives for `name`."""
+    """The chains of one owner. `base` holds the rules that always exist.
+
+    All chain names start with `iptables.prefix(name)`.
+    """
 
     def __init__(
         self, name: str, base: Objects, hooks: Collection[Hook], family: Family = V4

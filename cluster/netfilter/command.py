@@ -1,4 +1,4 @@
-"""Runs `nft`, iptables and the commands of firewalls."""
+"""Runs `nft`, iptables and firewall commands."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from cluster.netfilter.objects import Objects
 log = logging.getLogger(__name__)
 
 _TIMEOUT_S, _LETTERS_PER_S = 30.0, 20_000
-"""What has very many rules to say takes its time."""
+"""The timeout grows with the size of the input, because large rule sets load slowly."""
 _ERROR_MAX = 2000
 """nft repeats each rejected line, and a line can have megabytes."""
 RESTORE = ("iptables-restore", "--noflush", "-w", "10")
-"""Of IPv4. Changes what its input says, table by table, and waits for others that change
-something."""
+"""The IPv4 restore command. It changes only the chains in its input, one table at a time, and waits
+for the xtables lock.
+"""
 
 
 def _output(*command: str, text: str = "") -> str:
-    """Raises OSError with what was wrong."""
+    """Run a command and return its output. Raises OSError with the error message."""
     timeout_s = _TIMEOUT_S + len(text) / _LETTERS_PER_S
     try:
         done = subprocess.run(
@@ -39,7 +40,7 @@ def _output(*command: str, text: str = "") -> str:
 
 
 def run(*command: str, text: str = "") -> str:
-    """Returns what was wrong, or ""."""
+    """Run a command and return its error message, or "" on success."""
     try:
         _output(*command, text=text)
     except OSError as error:
@@ -52,34 +53,34 @@ def has_nft() -> bool:
 
 
 def delete_table(name: str, family: Family = V4) -> None:
-    """One that is not there is as wanted."""
+    """Delete an nftables table, if it exists."""
     if has_nft():
         run("nft", "delete", "table", family.ip, name)
 
 
 def make_chains(owner: str, every: Objects, hooks: Collection[Hook], family: Family) -> None:
-    """Of iptables, in place of those that the owner had. Raises OSError."""
+    """Replace the owner's iptables chains. Raises OSError."""
     there = _output(f"{family.iptables}-save")
     text = iptables.creation(there, iptables.prefix(owner), every, hooks)
     _output(*restoring(family), text=text)
 
 
 def delete_chains(owner: str, family: Family = V4) -> None:
-    """Of iptables: see `iptables.prefix`."""
+    """Delete the owner's iptables chains. See `iptables.prefix`."""
     if not shutil.which(f"{family.iptables}-save"):
         return
     try:
         there = _output(f"{family.iptables}-save")
     except OSError as error:
-        log.info("no chains of %s are looked for: %s", owner, error)
+        log.info("failed to list the iptables chains of %s: %s", owner, error)
         return
     text = iptables.removal(there, iptables.prefix(owner))
     if text and (problem := run(*restoring(family), text=text)):
-        log.warning("chains of %s are left: %s", owner, problem)
+        log.warning("failed to delete the iptables chains of %s: %s", owner, problem)
 
 
 async def change(text: str) -> None:
-    """Apply all of `text` or, if any of it cannot be, nothing. Raises OSError."""
+    """Apply an nft script atomically. Raises OSError."""
     await asyncio.to_thread(_output, "nft", "-f", "-", text=text)
 
 
@@ -92,15 +93,15 @@ async def check(*command: str, text: str) -> str:
 
 
 def restoring(family: Family) -> tuple[str, ...]:
-    """The command that changes the rules of iptables."""
+    """Return the iptables-restore command for an IP family."""
     return (f"{family.iptables}-restore", *RESTORE[1:])
 
 
 async def restore(text: str, family: Family = V4) -> None:
-    """As `change`, for each table of iptables. Raises OSError."""
+    """Apply iptables-restore input, atomically for each table. Raises OSError."""
     await asyncio.to_thread(_output, *restoring(family), text=text)
 
 
 async def saved(family: Family = V4) -> str:
-    """All rules of iptables. Raises OSError."""
+    """Return the output of iptables-save. Raises OSError."""
     return await asyncio.to_thread(_output, f"{family.iptables}-save")

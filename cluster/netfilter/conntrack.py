@@ -1,7 +1,7 @@
-"""The kernel's list of connections, over nfnetlink (linux/netfilter/nfnetlink_conntrack.h).
+"""Deletes connection tracking entries (linux/netfilter/nfnetlink_conntrack.h).
 
-A UDP "connection" is whatever uses the same two addresses and ports, for as long as it is not
-silent: it would go on to a pod that is gone. So it has to be forgotten.
+A UDP entry lasts as long as packets flow between the same addresses and ports. Unless it is
+deleted, a client's packets keep going to a pod that no longer exists.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ _PROTOCOL, _TO_PORT = 1, 3
 
 @dataclass(frozen=True)
 class Flow:
-    """UDP from a client. `to`: the address and port that it asked; `at`: who answers it."""
+    """A UDP flow. `to` is the original destination, and `at` is the destination after DNAT."""
 
     to: tuple[str, int]
     at: tuple[str, int]
     family: int
     original: bytes
-    """As the kernel wants to hear of it."""
+    """The encoded tuple that identifies the entry to the kernel."""
 
 
 def forget(is_stale: Callable[[Flow], bool]) -> int:
-    """Of this thread's network. Returns how many there were. Raises OSError."""
+    """Delete stale flows in this thread's namespace and return their count. Raises OSError."""
     with nfnetlink.Socket() as kernel:
         stale = [flow for flow in _flows(kernel) if is_stale(flow)]
         for flow in stale:
@@ -57,14 +57,14 @@ def _flows(kernel: nfnetlink.Socket) -> Iterator[Flow]:
 
 
 def _delete(kernel: nfnetlink.Socket, flow: Flow) -> None:
-    """One that has ended meanwhile is as wanted."""
+    """Delete an entry, unless it has already expired."""
     kernel.ask(_DELETE, nfnetlink.ACK, flow.original, family=flow.family)
     for _, body in kernel.messages():
         nfnetlink.check(body, errno.ENOENT)
 
 
 def _flow(parts: dict[int, bytes]) -> Flow | None:
-    """None if it is not UDP."""
+    """Parse an entry, or return None if it is not UDP."""
     original, reply = attributes(parts[_ORIGINAL]), attributes(parts[_REPLY])
     ports = attributes(original[_PORTS])
     if ports[_PROTOCOL][0] != socket.IPPROTO_UDP:

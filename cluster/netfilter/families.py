@@ -1,4 +1,4 @@
-"""What the tools call the two IP families."""
+"""The names that nftables and iptables use for the two IP families."""
 
 from __future__ import annotations
 
@@ -9,8 +9,12 @@ from cluster.machinery import ip_families
 
 @dataclass(frozen=True)
 class Family:
-    """`ip`: of nftables' tables and of the fields of a packet. `address`: nftables' type. `refuse`:
-    a client is told "No route to host". `iptables`: the command, and the beginning of others."""
+    """The keywords of one IP family.
+
+    `ip` names nftables tables and packet fields, and `address` is the nftables address type.
+    `refuse` is the statement that rejects with "No route to host". `iptables` is the command name
+    and the prefix of related commands.
+    """
 
     name: str
     ip: str
@@ -25,10 +29,10 @@ ALL = (V4, V6)
 
 
 def of(text: str) -> Family:
-    """Of an address or a range."""
+    """Return the family of an address or CIDR."""
     return V6 if ip_families.of(text) == ip_families.IPV6 else V4
 
 
 def each(ranges: str) -> list[Family]:
-    """Of a list of ranges."""
+    """Return the families of a list of CIDRs."""
     return [of(text) for text in ip_families.each(ranges)]

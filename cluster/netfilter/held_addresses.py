@@ -1,6 +1,6 @@
-"""Addresses of Services that no machine has: a link of a node holds them, so that it answers there.
+"""Assigns Service addresses that no host owns to a link, so that the node can serve them.
 
-The link is named after the range of the node's pods, so that whoever ends the node finds it.
+The link is named after the node's pod CIDR, so that node cleanup can find it.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ def link_name(pods: str) -> str:
 
 
 def release(pods: str) -> None:
-    """All of a node that ends."""
+    """Release all addresses of a node that is stopping."""
     with Netlink() as own:
         own.remove_link(link_name(pods))
 
 
 class HeldAddresses:
-    """Of the node whose pods have this range. Its link is made when there is one to hold."""
+    """The addresses held by the node with this pod CIDR. The link is created on first use."""
 
     def __init__(self, pods: str) -> None:
         self._name = link_name(pods)
@@ -48,7 +48,7 @@ class HeldAddresses:
 
         An address that the kernel rejects is skipped, and tried again by the next call.
         """
-        if self._held is None:  # the node may have been here before
+        if self._held is None:  # A previous run of the node may have left addresses.
             there = [*interfaces.addresses(), *interfaces.addresses_ipv6()]
             self._held = {address for name, address in there if name == self._name}
         gone = self._held - wanted
@@ -73,8 +73,11 @@ class HeldAddresses:
 
 
 def _missing(addresses: Set[str]) -> set[str]:
-    """Those at which nobody can listen. With IPv6 a route that makes the machine answer is not
-    enough, and what another node holds goes with that."""
+    """Return the addresses that cannot be bound yet.
+
+    For IPv6 a local route is not enough, and an address that another node holds disappears with
+    that node.
+    """
     ipv6 = {each for each in addresses if ":" in each}
     if ipv6:
         ipv6 -= {each for name, each in interfaces.addresses_ipv6() if not is_holder(name)}
@@ -82,7 +85,7 @@ def _missing(addresses: Set[str]) -> set[str]:
 
 
 def _is_here(address: str) -> bool:
-    """Whether this machine has it, or a route that makes it answer."""
+    """Whether this host has the address, or a local route for it."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as trial:
         try:
             trial.bind((address, 0))
@@ -94,7 +97,7 @@ def _is_here(address: str) -> bool:
 
 
 def _made(own: Netlink, name: str) -> int:
-    """The link's index. It is never up: addresses need that not."""
+    """Create the link if needed and return its index. It stays down, which suffices."""
     try:
         return own.index(name)
     except OSError as error:
@@ -110,7 +113,7 @@ def _made(own: Netlink, name: str) -> int:
 
 
 def _add_cable(own: Netlink, name: str) -> None:
-    """Not every kernel has dummies, but all that run pods have these."""
+    """Add a veth pair. Not every kernel has dummy links, but all that run pods have veth."""
     here = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
     try:
         own.add_pair(name, f"{name}-", here, _MTU)

@@ -1,4 +1,4 @@
-"""Kernel rules that are updated by their differences, and written whole where that fails."""
+"""Kernel rules that are updated incrementally, with a full rewrite as the fallback."""
 
 from __future__ import annotations
 
@@ -11,23 +11,24 @@ log = logging.getLogger(__name__)
 
 
 class IncrementalRules:
-    """They outlive the process that wrote them."""
+    """A rule set that outlives the process that wrote it."""
 
     def __init__(self, name: str) -> None:
         self.name = name
         self._is_made = False
 
     async def change(self, old: Objects, new: Objects, every: Callable[[], Objects]) -> None:
-        """Replace `old` by `new`. `every` returns the full set afterwards: it is written at first,
-        after a failure, and when somebody has flushed the machine's rules.
+        """Replace `old` with `new`. On OSError, the previous rules stay in effect.
 
-        Raises OSError: the rules before are then still in force."""
+        `every` returns the resulting full set. It is written the first time, after a failure, and
+        after another program has flushed the host's rules.
+        """
         if self._is_made:
             self._is_made = False
             try:
                 await self._alter(old, new)
             except OSError as error:
-                log.warning("%s is made anew: %s", self.name, error)
+                log.warning("rewriting all rules of %s: %s", self.name, error)
             else:
                 self._is_made = True
                 return
@@ -35,9 +36,9 @@ class IncrementalRules:
         self._is_made = True
 
     async def _alter(self, old: Objects, new: Objects) -> None:
-        """Raises OSError if what was made is gone, also if nothing is to change."""
+        """Apply a difference, even an empty one. Raises OSError if the rules have been removed."""
         raise NotImplementedError
 
     async def _make(self, every: Objects) -> None:
-        """In place of whatever is there."""
+        """Write all rules, replacing the existing ones."""
         raise NotImplementedError

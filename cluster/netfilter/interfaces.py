@@ -1,4 +1,4 @@
-"""The addresses of this machine's links: SIOCGIFCONF, netdevice(7), and /proc/net/if_inet6."""
+"""Lists the host's interface addresses with SIOCGIFCONF (netdevice(7)) and /proc/net/if_inet6."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ _LIST, _ENTRY_SIZE_BYTES, _ENTRIES_MAX = 0x8912, 40, 1024
 
 
 def addresses() -> list[tuple[str, str]]:
-    """Those of IPv4, each with its link before it."""
+    """Return (interface, address) for each IPv4 address."""
     return parse(_listed())
 
 
 def addresses_ipv6() -> list[tuple[str, str]]:
-    """Without those that are for one link only."""
+    """Return (interface, address) for each IPv6 address that is not link-local."""
     try:
         with open("/proc/thread-self/net/if_inet6", encoding="utf-8") as file:
             return [each for each in map(_parse_ipv6, file) if not each[1].startswith("fe80:")]
@@ -26,7 +26,7 @@ def addresses_ipv6() -> list[tuple[str, str]]:
 
 
 def _parse_ipv6(line: str) -> tuple[str, str]:
-    """Address, ..., link."""
+    """Parse a line of if_inet6, which starts with the address and finishes with the interface."""
     address, *_, link = line.split()
     return link, str(IPv6Address(bytes.fromhex(address)))
 
@@ -40,7 +40,7 @@ def _listed() -> bytes:
 
 
 def parse(entries: bytes) -> list[tuple[str, str]]:
-    """Of `struct ifreq`: 16 bytes of a name, then a `sockaddr_in`."""
+    """Parse an array of `struct ifreq`: a 16-byte name followed by a `sockaddr_in`."""
     starts = range(0, len(entries), _ENTRY_SIZE_BYTES)
     return [
         (

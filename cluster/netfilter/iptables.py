@@ -1,7 +1,7 @@
-"""Chains of iptables beside those of others, and the text that changes them. Pure.
+"""Generates iptables-restore input for our chains, leaving other chains alone. Pure.
 
-They are `Objects` too. A chain that many have rules in is a map, from conditions to what happens
-then. Names of chains begin with their table: `nat/NAME`.
+Chains are described as `Objects`. A chain that many Services add rules to is a map from match
+conditions to targets. Chain names start with their table: `nat/NAME`.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from cluster.netfilter.objects import Objects
 _TABLES = ("nat", "filter", "mangle")
 _FIRST = "-FIRST"
 _UNKNOWN = ("?",)
-"""In place of the rules of a chain that is there already."""
+"""A placeholder for the unknown rules of an existing chain."""
 
 
 class Hook(NamedTuple):
-    """Packets come from a chain that iptables has by itself to one of ours."""
+    """A jump from a built-in chain to one of our chains."""
 
     table: str
     chain: str
@@ -27,22 +27,22 @@ class Hook(NamedTuple):
 
 
 def prefix(owner: str) -> str:
-    """Of the names of its chains, which may have 28 letters with it."""
+    """Return the prefix of the owner's chain names, which are limited to 28 characters."""
     return f"RK-{hashlib.sha256(owner.encode()).hexdigest()[:8]}-"
 
 
 def first(name: str) -> str:
-    """The name of a chain that packets come to before they come to those that have no such name."""
+    """Mark a chain name so that its hook comes before the hooks of unmarked chains."""
     return name + _FIRST
 
 
 def changes(old: Objects, new: Objects, hooks: Collection[Hook]) -> str:
-    """For iptables-restore, which leaves other chains as they are. Fails if a hook is gone."""
+    """Return iptables-restore input for a change. Applying it fails if a hook is missing."""
     return _text(old, new, {hook: _check(hook) for hook in hooks})
 
 
 def creation(saved: str, own: str, every: Objects, hooks: Collection[Hook]) -> str:
-    """`saved`: what iptables-save says; `own`: the prefix of chains that are made anew or go."""
+    """Return input that replaces all chains with the prefix `own`, given iptables-save output."""
     rules = list(_rules(saved))
     missing = {
         hook: _insertion(hook, rules) for hook in hooks if (*hook[:2], f"-j {hook.to}") not in rules
@@ -51,7 +51,7 @@ def creation(saved: str, own: str, every: Objects, hooks: Collection[Hook]) -> s
 
 
 def removal(saved: str, own: str) -> str:
-    """All chains with this prefix go, and the ways to them. "" if there are none."""
+    """Return input that deletes the chains with this prefix and their hooks, or "" if none."""
     rules = list(_rules(saved))
     present = _present(rules, own)
     hooks = {
@@ -63,7 +63,7 @@ def removal(saved: str, own: str) -> str:
 
 
 def _rules(saved: str) -> Iterator[tuple[str, str, str]]:
-    """Table, chain and rule; each chain once with "" too."""
+    """Yield (table, chain, rule) for each rule, and once with an empty rule for each chain."""
     table = ""
     for line in saved.splitlines():
         if line.startswith("*"):
@@ -81,14 +81,18 @@ def _present(rules: Iterable[tuple[str, str, str]], own: str) -> Objects:
 
 
 def _check(hook: Hook) -> str:
-    """Who is to be first is so from now on: nodes that start at once do not see one another."""
+    """Return commands that verify a hook.
+
+    A hook that must be first is moved to the front, because nodes that start at the same time do
+    not see each other's hooks.
+    """
     if hook.to.endswith(_FIRST):
         return f"-D {hook.chain} -j {hook.to}\n-I {hook.chain} 1 -j {hook.to}"
     return f"-C {hook.chain} -j {hook.to}"
 
 
 def _insertion(hook: Hook, rules: Iterable[tuple[str, str, str]]) -> str:
-    """Before the rules of others: Docker's take every port that it publishes, at all addresses."""
+    """Insert a hook before other programs' rules. Docker's match its ports on all addresses."""
     there = [rule for table, chain, rule in rules if (table, chain) == hook[:2] and rule]
     firsts = [at for at, rule in enumerate(there, 1) if rule.endswith(_FIRST)]
     place = 1 if hook.to.endswith(_FIRST) else 1 + max(firsts, default=0)
@@ -105,7 +109,7 @@ def _text(old: Objects, new: Objects, hooks: dict[Hook, str]) -> str:
 
 
 def _of(table: str, objects: Objects) -> Objects:
-    """Its part, without its name before those of chains."""
+    """Return the objects of one table, without the table prefix in their names."""
     own = f"{table}/"
     elements = {
         (name.removeprefix(own), key): value
@@ -117,7 +121,7 @@ def _of(table: str, objects: Objects) -> Objects:
 
 
 def _lines(old: Objects, new: Objects, hooks: Iterable[str]) -> Iterator[str]:
-    """A chain that is named is there and empty from then on."""
+    """Yield the lines for one table. Declaring a chain creates it or flushes it."""
     changed = {name: rules for name, rules in new.chains.items() if old.chains.get(name) != rules}
     gone = old.chains.keys() - new.chains.keys()
     yield from (f":{name} - [0:0]" for name in (*changed, *sorted(gone)))

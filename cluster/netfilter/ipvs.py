@@ -1,4 +1,4 @@
-"""Virtual servers of the kernel (IPVS): what there is, and the steps to what is wanted. Pure."""
+"""Compares the kernel's IPVS virtual servers with the desired ones and plans changes. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Virtual(NamedTuple):
-    """Where clients ask."""
+    """A virtual server: the address that clients connect to."""
 
     host: str
     port: int
@@ -16,21 +16,21 @@ class Virtual(NamedTuple):
 
 
 class Real(NamedTuple):
-    """Who answers them."""
+    """A real server: a backend of a virtual server."""
 
     host: str
     port: int
 
 
 class Use(NamedTuple):
-    """Of a real server. Without a weight it gets no new connections, and keeps those it has."""
+    """The state of a real server. With weight 0 it keeps its connections but gets no new ones."""
 
     weight: int
     connections: int
 
 
 class Step(NamedTuple):
-    """`verb`: add, set (the weight) or del. `real`: None if it is about the virtual server."""
+    """One change. `verb` is add, set (the weight) or del. `real` is None for a virtual server."""
 
     verb: str
     virtual: Virtual
@@ -42,7 +42,7 @@ Table = dict[Virtual, dict[Real, Use]]
 
 
 def parse(listed: str) -> Table:
-    """IPv4, of /proc/net/ip_vs."""
+    """Parse the IPv4 entries of /proc/net/ip_vs."""
     table: Table = {}
     reals: dict[Real, Use] = {}
     for words in map(str.split, listed.splitlines()):
@@ -62,7 +62,7 @@ def _address(text: str) -> tuple[str, int]:
 
 
 def leading_to(pods: str, table: Table) -> Table:
-    """Those whose real servers are pods of this range, or that have none. Others are not ours."""
+    """Return our virtual servers: those with no real servers outside this pod CIDR."""
     ours = IPv4Network(pods)
     return {
         virtual: reals
@@ -89,7 +89,7 @@ def steps(there: Table, wanted: Mapping[Virtual, Collection[Real]]) -> Iterator[
 
 
 def _retire(virtual: Virtual, reals: Mapping[Real, Use]) -> Iterator[Step]:
-    """Connections that are open stay so; with UDP there is nothing to end."""
+    """Remove real servers gracefully: TCP connections drain, UDP servers go immediately."""
     for real, use in reals.items():
         if virtual.protocol == "UDP" or not use.connections:
             yield Step("del", virtual, real)

@@ -1,8 +1,8 @@
-"""Other machines of the network find the IPv6 addresses of load balancers.
+"""Announces the IPv6 addresses of load balancers to other hosts with proxy NDP.
 
-With IPv4 a machine answers for each of its addresses on every link. With IPv6 the kernel has to be
-told for which, and where. All machines of a cluster answer: who asks stays with the first of them,
-and asks again when that one is gone (RFC 4861, section 7.2.7).
+With IPv4, a host responds to ARP for all its addresses on every link. With IPv6, each address must
+be configured on a link. All hosts of a cluster respond: a neighbour keeps using the first one, and
+solicits again when that host is gone (RFC 4861, section 7.2.7).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _ALLOWED = "/proc/sys/net/ipv6/conf/{}/proxy_ndp"
 
 
 def answer_for(wanted: Iterable[str], pool: Sequence[str]) -> None:
-    """For these addresses and no others, among those in the ranges of the pool. Raises OSError."""
+    """Announce exactly these addresses among those in the pool's ranges. Raises OSError."""
     ranges = [IPv6Network(each) for each in ip_families.among(pool, IPV6)]
     if not ranges:
         return
@@ -41,7 +41,7 @@ def _is_in(address: str, ranges: Iterable[IPv6Network]) -> bool:
 
 
 def _link_of(address: str) -> str:
-    """The link whose network has it, or "": then a router sends its packets here."""
+    """Return the link whose network contains the address, or "" if a router forwards it here."""
     own = [
         route
         for route in machine_routes.table_ipv6()
@@ -54,6 +54,6 @@ def _link_of(address: str) -> str:
 
 
 def _allow(link: str) -> None:
-    """It stays so."""
+    """Enable proxy NDP on a link. It is never disabled again."""
     with open(_ALLOWED.format(link), "w", encoding="utf-8") as file:
         file.write("1")

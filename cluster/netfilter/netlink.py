@@ -1,7 +1,7 @@
-"""Links, addresses and routes of one network namespace, over rtnetlink (RFC 3549; rtnetlink(7)).
+"""Links, addresses and routes of a network namespace, over rtnetlink (RFC 3549; rtnetlink(7)).
 
-Written out because every start of a pod needs it: a millisecond of processor time for a whole pod
-and no memory to speak of, where the libraries take five times that and 22 MB in every node.
+Every pod start needs these calls. This implementation takes 1 ms of CPU per pod and almost no
+memory, while the available libraries take five times as long and 22 MB in every node.
 """
 
 from __future__ import annotations
@@ -38,14 +38,16 @@ _UNIVERSE, _ON_LINK, _ON_HOST = 0, 253, 254
 _READ_SIZE_BYTES = 65536
 _GONE = (errno.ENODEV, errno.ESRCH, errno.EADDRNOTAVAIL, errno.ENOENT)
 LOOPBACK = 1
-"""The index of `lo`, in every namespace."""
+"""The index of `lo` in every namespace."""
 
 
 @dataclass(frozen=True)
 class Route:
-    """`to`: a range such as 10.16.1.0/24, of either IP family. `kind`: unicast (over the link
-    `index`, or by way of `gateway`), local (the node itself answers) or unreachable. Routes that
-    differ in `metric` only stand side by side."""
+    """A route to the CIDR `to`, of either IP family.
+
+    `kind` is unicast (over the link `index` or via `gateway`), local (delivered to this host) or
+    unreachable. Routes that differ only in `metric` can coexist.
+    """
 
     to: str
     kind: str = "unicast"
@@ -54,7 +56,7 @@ class Route:
     source: str = ""
     metric: int = 0
     on_link: bool = False
-    """The gateway is behind the link, whatever other routes say."""
+    """The gateway is directly reachable on the link, regardless of other routes."""
 
 
 _KINDS = {"unicast": 1, "local": 2, "unreachable": 7}
@@ -62,7 +64,7 @@ _RTNH_ON_LINK = 4
 
 
 class Netlink:
-    """Speaks for the namespace that its thread is in when it is opened. Raises OSError."""
+    """An rtnetlink socket for the calling thread's network namespace. Methods raise OSError."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)
@@ -87,7 +89,7 @@ class Netlink:
         return answer
 
     def _list(self, kind: int, body: bytes) -> Iterator[bytes]:
-        """The bodies of all that there are."""
+        """Send a dump request and yield the body of each message."""
         self._sequence += 1
         head = _HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | _ALL, self._sequence, 0)
         self._socket.send(head + body)
@@ -105,30 +107,30 @@ class Netlink:
         return answer[_HEADER.size :]
 
     def index(self, name: str) -> int:
-        """Of a link. Raises OSError (ENODEV)."""
+        """Return a link's index. Raises OSError (ENODEV)."""
         return int(_LINK.unpack_from(self._link(name))[2])
 
     def hardware_address(self, name: str) -> bytes:
-        """Of a link. Raises OSError (ENODEV)."""
+        """Return a link's MAC address. Raises OSError (ENODEV)."""
         if (found := _found(self._link(name)[_LINK.size :], _IFLA_ADDRESS)) is None:
             raise OSError(errno.ENODEV, f"{name} has no hardware address")
         return found
 
     def add_pair(self, name: str, peer: str, namespace: int, mtu: int) -> None:
-        """A virtual cable: `name` here and `peer` in the namespace of that descriptor."""
+        """Add a veth pair: `name` here, and `peer` in the namespace with this file descriptor."""
         other = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, peer) + _number(_IFLA_MTU, mtu)
         other += _number(_IFLA_NAMESPACE, namespace)
         self._add_link(name, "veth", attribute(_VETH_PEER, other), mtu)
 
     def add_overlay(self, name: str, network: int, port: int, address: str) -> None:
-        """A VXLAN link from this machine's `address`, which learns nothing by itself."""
+        """Add a VXLAN link with the local address `address` and with learning disabled."""
         data = _number(_VXLAN_ID, network) + attribute(_VXLAN_LOCAL, socket.inet_aton(address))
         data += attribute(_VXLAN_PORT, struct.pack("!H", port))
         data += attribute(_VXLAN_LEARNING, b"\0")
         self._add_link(name, "vxlan", data)
 
     def add_dummy(self, name: str) -> None:
-        """A link that leads nowhere, to have addresses."""
+        """Add a dummy link, which only holds addresses."""
         self._add_link(name, "dummy", b"")
 
     def _add_link(self, name: str, kind: str, data: bytes, mtu: int = 0) -> None:
@@ -138,7 +140,7 @@ class Netlink:
         self._change(_NEW_LINK, body + attribute(_IFLA_INFO, info), _CREATE | _EXCLUSIVE)
 
     def remove_link(self, name: str) -> None:
-        """As all removals: what is gone already is as wanted."""
+        """Remove a link. Like all removals, this succeeds if the link is already gone."""
         self._remove(_DELETE_LINK, _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, name))
 
     def set_up(self, index: int) -> None:
@@ -149,28 +151,28 @@ class Netlink:
         self._change(_NEW_LINK, body)
 
     def add_address(self, address: str, index: int) -> None:
-        """With no network behind it: routes say what is."""
+        """Add a host address (/32 or /128). Its network is defined by routes."""
         self._change(_NEW_ADDRESS, _address(address, index), _CREATE | _REPLACE)
 
     def remove_address(self, address: str, index: int) -> None:
         self._remove(_DELETE_ADDRESS, _address(address, index))
 
     def add_route(self, route: Route) -> None:
-        """In place of one with the same range and metric."""
+        """Add a route, replacing one with the same destination and metric."""
         self._change(_NEW_ROUTE, _route(route), _CREATE | _REPLACE)
 
     def remove_route(self, route: Route) -> None:
         self._remove(_DELETE_ROUTE, _route(route))
 
     def add_neighbour(self, address: str, hardware: bytes, index: int) -> None:
-        """Who has `address` on a link, so that nobody need be asked."""
+        """Add a permanent neighbour entry, so that no ARP or NDP request is needed."""
         body = _neighbour(_family(address), index)
         body += attribute(_NEIGHBOUR_ADDRESS, _packed(address))
         body += attribute(_NEIGHBOUR_HARDWARE, hardware)
         self._change(_NEW_NEIGHBOUR, body, _CREATE | _REPLACE)
 
     def answered_for(self) -> set[tuple[str, int]]:
-        """IPv6 addresses that are not the machine's, for which it answers on a link, with that."""
+        """Return (address, link index) for each IPv6 proxy NDP entry."""
         found = set()
         for body in self._list(_GET_NEIGHBOUR, _neighbour(socket.AF_INET6, 0, _FOR_ANOTHER)):
             address = _found(body[_NEIGHBOUR.size :], _NEIGHBOUR_ADDRESS)
@@ -181,14 +183,14 @@ class Netlink:
         return found
 
     def answer_for(self, address: str, index: int) -> None:
-        """From now on, on this link; the kernel does so where it may (`proxy_ndp`)."""
+        """Add a proxy NDP entry. It takes effect if `proxy_ndp` is enabled on the link."""
         self._change(_NEW_NEIGHBOUR, _for_another(address, index), _CREATE | _REPLACE)
 
     def answer_no_more_for(self, address: str, index: int) -> None:
         self._remove(_DELETE_NEIGHBOUR, _for_another(address, index))
 
     def add_far_end(self, hardware: bytes, machine: str, index: int) -> None:
-        """The machine behind an overlay that has a hardware address."""
+        """Add a VXLAN forwarding entry that maps a MAC address to a remote host."""
         body = _neighbour(socket.AF_BRIDGE, index) + attribute(_NEIGHBOUR_HARDWARE, hardware)
         body += attribute(_NEIGHBOUR_ADDRESS, socket.inet_aton(machine))
         self._change(_NEW_NEIGHBOUR, body, _CREATE | _REPLACE)
@@ -226,7 +228,7 @@ def _packed(address: str) -> bytes:
 
 
 def _address(address: str, index: int) -> bytes:
-    """Nobody else has it, so that no time is lost by asking (IPv6)."""
+    """Encode an address. It is unique, so IPv6 duplicate address detection is skipped."""
     packed = _packed(address)
     flags = _NO_DETECTION if _family(address) == socket.AF_INET6 else 0
     head = struct.pack("=BBBBI", _family(address), len(packed) * 8, flags, _UNIVERSE, index)
@@ -234,7 +236,7 @@ def _address(address: str, index: int) -> bytes:
 
 
 def _found(attributes: bytes, wanted: int) -> bytes | None:
-    """The value of the first of this kind."""
+    """Return the value of the first attribute of this type."""
     while attributes:
         size, kind = struct.unpack_from("=HH", attributes)
         if kind == wanted:
@@ -244,7 +246,7 @@ def _found(attributes: bytes, wanted: int) -> bytes | None:
 
 
 def _neighbour(family: int, index: int, flags: int = 0) -> bytes:
-    """Permanent; those of an overlay are the link's own."""
+    """Encode a permanent neighbour entry. VXLAN forwarding entries get NTF_SELF."""
     flags |= _OWN_OF_LINK if family == socket.AF_BRIDGE else 0
     return _NEIGHBOUR.pack(family, index, _PERMANENT, flags, 0)
 

@@ -1,4 +1,4 @@
-"""Messages to and from netfilter, over netlink (linux/netfilter/nfnetlink.h)."""
+"""Exchanges messages with netfilter over netlink (linux/netfilter/nfnetlink.h)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ ACK, DUMP = 0x4, 0x300
 _NETFILTER, _REQUEST = 12, 0x1
 _HEADER, _FAMILY = struct.Struct("=IHHII"), struct.Struct("!BBH")
 _TYPE = 0x3FFF
-"""Without the flags for nested and for byte order."""
+"""Masks the nested and byte-order flags of an attribute type."""
 _READ_SIZE_BYTES = 1 << 18
 
 
 class Socket(socket.socket):
-    """Of this thread's network. Raises OSError."""
+    """An nfnetlink socket in the calling thread's network namespace. Methods raise OSError."""
 
     def __init__(self, protocol: int = _NETFILTER) -> None:
         super().__init__(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
@@ -30,7 +30,7 @@ class Socket(socket.socket):
         self.send(_HEADER.pack(_HEADER.size + len(body), kind, flags | _REQUEST, 1, 0) + body)
 
     def messages(self) -> Iterator[tuple[int, bytes]]:
-        """Those of one read: the kind and the body of each."""
+        """Read once and yield the type and body of each message."""
         data = self.recv(_READ_SIZE_BYTES)
         while data:
             size, kind, *_ = _HEADER.unpack_from(data)
@@ -39,14 +39,14 @@ class Socket(socket.socket):
 
 
 def check(body: bytes, harmless: int = 0) -> None:
-    """Of an ERROR, which also acknowledges. Raises OSError unless its errno is 0 or `harmless`."""
+    """Check an ERROR message, which is also the ACK. Raises OSError unless 0 or `harmless`."""
     (code,) = struct.unpack_from("=i", body)
     if code and -code != harmless:
         raise OSError(-code, os.strerror(-code))
 
 
 def content(body: bytes) -> dict[int, bytes]:
-    """The attributes of a message."""
+    """Return the attributes of a message."""
     return attributes(body[_FAMILY.size :])
 
 

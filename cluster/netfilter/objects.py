@@ -1,4 +1,4 @@
-"""Objects of a table of nftables, and the commands that lead from some of them to others. Pure."""
+"""The objects of an nftables table, and the commands that apply a difference. Pure."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from dataclasses import dataclass, field
 from cluster.netfilter.families import V4, Family
 
 Element = tuple[str, str]
-"""The name of a map or set, and the key there."""
+"""The name of a map or set, and a key in it."""
 
 
 @dataclass(frozen=True)
 class Objects:
-    """`elements`: each with what the map has there, "" for sets. `chains`: their rules, by name.
-    `sets`: what is in their braces, by name."""
+    """Part of a table.
+
+    `elements` holds the value of each map element ("" in sets), `chains` the rules of each chain,
+    and `sets` the declaration of each set.
+    """
 
     elements: Mapping[Element, str] = field(default_factory=dict)
     chains: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -33,7 +36,7 @@ def union(parts: Iterable[Objects]) -> Objects:
 
 
 def commands(table: str, old: Objects, new: Objects, family: Family = V4) -> str:
-    """For one transaction, in which an object is made before it is used and removed after."""
+    """Return one transaction. It creates objects before their use and deletes them after it."""
     return "".join(f"{line}\n" for line in _lines(f"{family.ip} {table}", old, new))
 
 
@@ -63,7 +66,7 @@ def _differing(these: Objects, others: Objects) -> Mapping[Element, str]:
 
 
 def _elements(verb: str, table: str, elements: Mapping[Element, str]) -> Iterator[str]:
-    """One command for each map: far quicker than one for each element."""
+    """Yield one command per map, which is much faster than one per element."""
     by_map: dict[str, list[str]] = {}
     for (name, key), value in elements.items():
         text = f"{key} : {value}" if value and verb == "add" else key

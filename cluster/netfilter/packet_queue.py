@@ -1,4 +1,4 @@
-"""Packets that wait in the kernel for a verdict: NFQUEUE (linux/netfilter/nfnetlink_queue.h)."""
+"""NFQUEUE: packets that wait in the kernel for a verdict (linux/netfilter/nfnetlink_queue.h)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.netfilter.netlink import attribute
 INPUT, POSTROUTING = 1, 4
 """Netfilter hooks."""
 MOST_PACKETS = 10_000
-"""The kernel drops what comes while so many wait."""
+"""The queue length. The kernel drops packets that arrive while the queue is full."""
 _PACKET, _VERDICT, _CONFIGURE = 0x300, 0x301, 0x302
 _COMMAND, _PARAMETERS, _LONGEST = 1, 2, 3
 _PACKET_HEADER, _VERDICT_HEADER, _MARK, _IN_LINK, _OUT_LINK, _PAYLOAD = 1, 2, 3, 5, 6, 10
@@ -36,12 +36,12 @@ class Packet(NamedTuple):
 
 
 def target(number: int) -> str:
-    """For a rule of iptables. Packets pass while nobody has the queue open."""
+    """Return the iptables target. Packets bypass the queue while no process has it open."""
     return f"-j NFQUEUE --queue-num {number} --queue-bypass"
 
 
 class PacketQueue:
-    """Of this thread's network. Raises OSError, also if another has this number."""
+    """A queue in this thread's network namespace. Raises OSError if the number is in use."""
 
     def __init__(self, number: int) -> None:
         self._number, self._socket = number, nfnetlink.Socket()
@@ -54,21 +54,22 @@ class PacketQueue:
     def _bind(self) -> None:
         self._socket.setsockopt(_SOL_NETLINK, _NO_ENOBUFS, 1)
         for option in (socket.SO_RCVBUF, _SO_RCVBUFFORCE):
-            with contextlib.suppress(PermissionError):  # the second is for the machine's root
+            # The second option requires root on the host.
+            with contextlib.suppress(PermissionError):
                 self._socket.setsockopt(socket.SOL_SOCKET, option, _BUFFER_BYTES)
         body = attribute(_COMMAND, struct.pack("!BxH", _BIND, 0))
         body += attribute(_PARAMETERS, struct.pack("!IB", _COPY_BYTES, _COPY_PACKET))
         body += attribute(_LONGEST, struct.pack("!I", MOST_PACKETS))
         self._socket.ask(_CONFIGURE, 0, body, number=self._number)
         self._socket.setblocking(False)
-        for packet in self.packets(1):  # a refusal is there at once
+        for packet in self.packets(1):  # An error is reported immediately.
             self.decide(packet.id, passes=True)
 
     def fileno(self) -> int:
         return self._socket.fileno()
 
     def packets(self, most: int) -> Iterator[Packet]:
-        """Those that have come."""
+        """Yield the packets that have arrived, without blocking."""
         with contextlib.suppress(BlockingIOError):
             for _ in range(most):
                 yield from self._read()
@@ -78,7 +79,7 @@ class PacketQueue:
             if kind == _PACKET:
                 yield _packet(nfnetlink.content(body))
             elif kind == nfnetlink.ERROR:
-                nfnetlink.check(body, errno.ENOENT)  # the packet went with its link
+                nfnetlink.check(body, errno.ENOENT)  # ENOENT: the packet's link was removed.
 
     def decide(self, packet_id: int, *, passes: bool, data: bytes = b"", mark: int = 0) -> None:
         """Accept or drop a packet. `data` and `mark` replace the packet's own if they are given."""
@@ -90,7 +91,7 @@ class PacketQueue:
         self._socket.ask(_VERDICT, 0, body, number=self._number)
 
     def close(self) -> None:
-        """Packets without a verdict are dropped."""
+        """Close the queue, which drops the packets that have no verdict."""
         self._socket.close()
 
 

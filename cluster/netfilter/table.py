@@ -1,4 +1,4 @@
-"""A table of nftables that is kept as wanted."""
+"""Keeps an nftables table up to date."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from cluster.netfilter.incremental import IncrementalRules
 from cluster.netfilter.objects import Objects, commands
 
 _EMPTY = "is-there"
-"""A chain that every table has."""
+"""An empty chain in every table, used to check that the table exists."""
 
 Run = Callable[[str], Awaitable[None]]
-"""Applies all commands of a text or, raising OSError, none: see `command.change`."""
+"""Applies a script atomically or raises OSError. See `command.change`."""
 
 
 class Table(IncrementalRules):
-    """`content`: what is in its braces from the beginning."""
+    """An nftables table. `content` declares the objects that always exist."""
 
     def __init__(self, name: str, content: str, run: Run, family: Family = V4) -> None:
         super().__init__(name)
@@ -25,13 +25,13 @@ class Table(IncrementalRules):
 
     @property
     def creation(self) -> str:
-        """Commands that make it anew, in place of what is there."""
+        """Return commands that replace the table with a new one."""
         name, content = f"{self._family.ip} {self.name}", f"{self._content}\nchain {_EMPTY} {{ }}"
         return f"table {name}\ndelete table {name}\ntable {name} {{\n{content}\n}}\n"
 
     @property
     def _look(self) -> str:
-        """A command that changes nothing, and fails if the table is gone."""
+        """Return a no-op command that fails if the table no longer exists."""
         return f"add chain {self._family.ip} {self.name} {_EMPTY}\n"
 
     async def _alter(self, old: Objects, new: Objects) -> None:

@@ -1,4 +1,4 @@
-"""Changes the virtual servers of the kernel (IPVS), over netlink."""
+"""Changes the kernel's IPVS virtual servers over netlink."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ from cluster.netfilter.ipvs import Real, Step, Table, Virtual, leading_to, parse
 _LISTED = Path("/proc/thread-self/net/ip_vs")
 _SETTINGS = Path("/proc/sys/net/ipv4/vs")
 _WANTED = {
-    "conntrack": "1",  # or answers of pods would not find back to who speaks as the node
-    "expire_nodest_conn": "1",  # UDP leaves a pod that is gone
+    "conntrack": "1",  # SNAT needs conntrack for the replies of pods.
+    "expire_nodest_conn": "1",  # Moves UDP flows off a removed pod.
 }
 _NAT = 0
 
 
 def why_not() -> str:
-    """What this machine lacks, or "". The kernel loads its module when somebody asks for it."""
+    """Return why IPVS is unavailable, or "". The kernel loads the module on first use."""
     try:
         with _ipvs():
             return ""
     except ImportError as error:
-        return f"{error}: install raykube anew"
-    except Exception as error:  # the library has no type for a kernel that does not know the name
+        return f"{error}: reinstall raykube"
+    except Exception as error:  # pyroute2 has no specific error for an unknown netlink family.
         reason = OSError(*error.args)
         return f"this kernel has no IPVS ({reason}): load its module with `modprobe ip_vs`"
 
 
 @contextlib.contextmanager
 def _ipvs() -> Iterator[Any]:
-    """With an event loop of its own: that of components, uvloop, has no netlink sockets."""
+    """Open IPVS with its own event loop, because uvloop does not support netlink sockets."""
     from pyroute2 import IPVS
 
     with (
@@ -57,7 +57,7 @@ def change(
 
 
 def remove(pods: str) -> None:
-    """All that lead to these pods, with their connections. Raises OSError."""
+    """Remove the virtual servers of this pod CIDR and their connections. Raises OSError."""
     for error in _take([Step("del", virtual) for virtual in _there(pods)]).values():
         raise error
 

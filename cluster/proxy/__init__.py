@@ -1,5 +1,5 @@
-"""kube-proxy: carries traffic for Service addresses to ready endpoints.
+"""kube-proxy: forwards traffic for Service addresses to ready endpoints.
 
-Belongs here: the rules (pure) and what programs them on a node. Does not belong here: who is an
-endpoint (the EndpointSlice controller decides) and names (`cluster.dns`).
+This package computes the rules (pure) and programs them on a node. The EndpointSlice controller
+selects the endpoints, and `cluster.dns` resolves names.
 """

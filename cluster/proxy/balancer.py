@@ -1,6 +1,6 @@
-"""Picks backends: round-robin, or the same one for the same client. Pure but for its memory.
+"""Selects backends by round-robin or client affinity, without I/O.
 
-A client that is new to it gets one by its address, so that it gets the same one everywhere.
+With affinity, a new client's backend is chosen by hashing its address, so all proxies agree.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _CLIENTS_MAX = 10_000
 
 
 class Balancer:
-    """Of one frontend. Affinity entries are bounded: the longest unused go first."""
+    """Selects backends for one frontend. Affinity entries are evicted least recently used first."""
 
     def __init__(self, rule: Rule, first: int = 0) -> None:
         self.rule = rule
@@ -24,7 +24,7 @@ class Balancer:
         self._sticky: OrderedDict[str, tuple[Backend, float]] = OrderedDict()
 
     def order(self, client: str, now_s: float) -> Sequence[Backend]:
-        """The backends to try for a new connection, best first."""
+        """Return the backends to try for a new connection, in order of preference."""
         backends = self.rule.backends_of(client)
         first = crc32(client.encode()) if self.rule.is_sticky else self._next
         start = first % len(backends) if backends else 0
@@ -44,7 +44,7 @@ class Balancer:
         return None if expired else backend
 
     def connected(self, client: str, backend: Backend, now_s: float) -> None:
-        """Remember where a client's connection went."""
+        """Record a client's backend for session affinity."""
         if self.rule.affinity_s is None:
             return
         self._sticky[client] = (backend, now_s)

@@ -1,4 +1,4 @@
-"""Rules of the kernel in clusters with two IP families: each family has rules of its own."""
+"""Kernel rules for dual-stack clusters, where each IP family has its own rule set."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from cluster.proxy.node_ranges import NodeRanges
 
 
 def kernel_rules(settings: Settings, make: Callable[[NodeRanges], KernelRules]) -> KernelRules:
-    """That of the only family, or one for both."""
+    """Return the rules of the only IP family, or a wrapper for both families."""
     made = {ranges.family.name: make(ranges) for ranges in NodeRanges.each(settings)}
     return _ByFamily(made) if len(made) > 1 else next(iter(made.values()))
 
 
 class _ByFamily:
-    """See `KernelRules`. What only one of them has changed is made anew by it the next time."""
+    """`KernelRules` for two families. After a partial failure, the next change rewrites them."""
 
     def __init__(self, by_name: Mapping[str, KernelRules]) -> None:
         self._by_name = by_name

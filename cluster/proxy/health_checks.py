@@ -1,6 +1,6 @@
-"""Tells load balancers which nodes have endpoints of a Service, at its `healthCheckNodePort`.
+"""Serves a Service's `healthCheckNodePort`, which load balancers use to find its nodes.
 
-Only Services of type LoadBalancer whose external traffic stays on its node have such a port.
+Only LoadBalancer Services with `externalTrafficPolicy: Local` have this port.
 """
 
 from __future__ import annotations
@@ -29,24 +29,24 @@ Address = tuple[str, int]
 
 
 class Answering(Protocol):
-    """What is told at an address. `owner` is for people."""
+    """An HTTP endpoint of the proxy. `owner` names it in log messages."""
 
     @property
     def owner(self) -> str: ...
 
     def answer(self, path: str) -> bytes:
-        """A whole response."""
+        """Return the complete HTTP response for a path."""
 
 
 @dataclass(frozen=True)
 class Check:
-    """`endpoints`: how many of the Service are ready here."""
+    """A Service's health check. `endpoints` is its number of ready local endpoints."""
 
     owner: str
     endpoints: int
 
     def answer(self, _path: str) -> bytes:
-        """As kube-proxy's: 503 where there is no endpoint."""
+        """Respond like kube-proxy: 503 without local endpoints."""
         namespace, name = meta.split_key(self.owner)
         service = {"namespace": namespace, "name": name}
         told = {"service": service, "localEndpoints": self.endpoints, "serviceProxyHealthy": True}
@@ -55,7 +55,7 @@ class Check:
 
 
 def of_service(service: Object, slices: Iterable[Object], here: Here) -> dict[Address, Check]:
-    """Where to answer what: at the node's address for it alone, at the machine's for all nodes."""
+    """Return a Service's checks: the node's address covers this node, the host's all its nodes."""
     port, name = service["spec"].get("healthCheckNodePort"), meta.key(service)
     if not port or not here.ip or not rules.address_of(service, here.family):
         return {}
@@ -80,13 +80,13 @@ def _ready(endpoints: Iterable[Object], nodes: Collection[str]) -> int:
 def response(
     code: int, body: bytes, kind: str = "application/json", more: Mapping[str, str] | None = None
 ) -> bytes:
-    """`more`: headers."""
+    """Encode an HTTP response. `more` holds additional headers."""
     headers = {"Content-Type": kind, "Content-Length": str(len(body)), "Connection": "close"}
     return encode_head(code, headers | dict(more or {})) + body
 
 
 class HealthChecks:
-    """Of one node."""
+    """The health check listeners of one node."""
 
     def __init__(self, seams: Seams) -> None:
         self._seams = seams
@@ -96,13 +96,13 @@ class HealthChecks:
         self.checks: dict[Address, Answering] = {}
 
     def replace(self, owner: str, checks: Mapping[Address, Answering]) -> None:
-        """What a Service wants from the next `apply` on."""
+        """Set a Service's checks. They take effect at the next `apply`."""
         self._of.pop(owner, None)
         if checks:
             self._of[owner] = checks
 
     async def apply(self) -> None:
-        """A port that is taken is tried again the next time."""
+        """Open and close listeners. A port that is in use is retried on the next call."""
         self.checks = {at: check for checks in self._of.values() for at, check in checks.items()}
         for at in self._open.keys() - self.checks.keys():
             await self._open.pop(at).close()
@@ -112,7 +112,11 @@ class HealthChecks:
                 self._taken.discard(at)
             except OSError as error:
                 if at not in self._taken:
-                    log.warning("no health check of %s: %s", self.checks[at].owner, error)
+                    log.warning(
+                        "failed to open the health check port of %s: %s",
+                        self.checks[at].owner,
+                        error,
+                    )
                 self._taken.add(at)
 
     def timer(self, callback: Callable[[], None]) -> None:
@@ -124,7 +128,7 @@ class HealthChecks:
 
 
 class _Asked(asyncio.Protocol):
-    """One request, one answer."""
+    """Handles one request and closes the connection."""
 
     def __init__(self, checks: HealthChecks, at: Address) -> None:
         self._checks, self._at, self._head = checks, at, b""

@@ -1,8 +1,8 @@
-"""The proxy of a node whose kernel carries the traffic, and keeps the clients' addresses.
+"""The proxy for modes in which the kernel forwards traffic and preserves client addresses.
 
-What the kernel cannot carry goes through sockets, as in the mode `userspace`: traffic from and to
-127.0.0.0/8, where the API servers of a cluster on one machine are, and ::1. Ports of the machine
-itself are listened on as well, so that no other program, or cluster, takes them unnoticed.
+The kernel cannot forward traffic from or to 127.0.0.0/8 and ::1, where the API servers of a
+single-host cluster listen, so that traffic uses sockets as in `userspace` mode. The proxy also
+binds the host's ports so that no other program or cluster takes them unnoticed.
 """
 
 from __future__ import annotations
@@ -32,22 +32,23 @@ Rejected = dict[Frontend, str]
 
 
 class KernelRules(Protocol):
-    """What a mode has in the kernel. It outlives the node's process."""
+    """The kernel rules of a proxy mode. They outlive the node's process."""
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected | None:
-        """Replace `old` by `new`. `wanted` is the full set afterwards.
+        """Replace `old` with `new`. `wanted` is the resulting full set.
 
-        Rules outlive the node's process: after its restart `old` is empty, and what the kernel
-        still has must go. Every 30 s at most this is called without a change, and must restore
-        rules that somebody has flushed. See `IncrementalRules`.
+        After the node's process restarts, `old` is empty and any leftover kernel rules must be
+        removed. This method is also called without a change at least every 30 s, and must then
+        restore rules that another program has flushed. See `IncrementalRules`.
 
-        Returns the frontends that were left out, if there are any: see `IsolatedRules`.
-        Raises OSError: the rules before are then still in force."""
+        Returns the rejected frontends, if any (see `IsolatedRules`). On OSError, the previous rules
+        stay in effect.
+        """
         ...
 
 
 class KernelProxy:
-    """`stop` leaves the rules, so that Services answer while a node's actor starts again."""
+    """A kernel proxy. `stop` keeps the rules, so Services work while the node's actor restarts."""
 
     def __init__(self, seams: Seams, settings: Settings, kernel: KernelRules) -> None:
         self._sockets = UserspaceProxy(seams, connections_max=settings.connections_max)
@@ -62,7 +63,7 @@ class KernelProxy:
         return self._in_force.keys() | self._sockets.frontends
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
-        """Looks only at what has changed, and at what has a socket: there may be very many."""
+        """Apply the rules. For scale, only changed rules and rules with a socket are examined."""
         changed = self._changed(rules)
         self._listened = without(self._listened, changed) | {
             f: rules[f] for f in changed if f in rules and self._is_listened(f, rules[f])
@@ -96,7 +97,7 @@ class KernelProxy:
         return frontend.host in self._own or needs_socket(frontend, rule)
 
     async def _program(self, wanted: Rules, among: Collection[Frontend]) -> Rejected:
-        """`among`: all whose rules may differ."""
+        """Update the kernel. `among` holds all frontends whose rules may have changed."""
         changed = [f for f in among if self._in_force.get(f) is not wanted.get(f)]
         old = {f: self._in_force[f] for f in changed if f in self._in_force}
         new = {f: wanted[f] for f in changed if f in wanted}
@@ -125,8 +126,10 @@ def needs_socket(frontend: Frontend, rule: Rule) -> bool:
 def answering_udp(
     old: Mapping[Frontend, Rule], new: Mapping[Frontend, Rule]
 ) -> dict[tuple[str, int], set[Backend]]:
-    """Who may go on to answer at the UDP ports that have changed, on whatever node of the machine:
-    the kernel would send every client that is not silent to where it sent it before."""
+    """Return the valid backends, on any node of the host, of each changed UDP frontend.
+
+    Conntrack entries for other backends must be deleted, or active clients would keep using them.
+    """
     found = {(f.host, f.port): set[Backend]() for f in old if f.protocol == "UDP"}
     for frontend, rule in new.items():
         if frontend.protocol == "UDP":
@@ -137,7 +140,7 @@ def answering_udp(
 
 
 def _forget(answering: Mapping[tuple[str, int], Collection[Backend]]) -> None:
-    """The kernel would send a UDP client to the same endpoint until it is silent for a while."""
+    """Delete stale UDP conntrack entries, which pin active clients to removed endpoints."""
 
     def is_stale(flow: Flow) -> bool:
         return flow.to in answering and Backend(*flow.at) not in answering[flow.to]
@@ -145,4 +148,4 @@ def _forget(answering: Mapping[tuple[str, int], Collection[Backend]]) -> None:
     try:
         conntrack.forget(is_stale)
     except OSError as error:
-        log.warning("clients of UDP may still be sent to endpoints that are gone: %s", error)
+        log.warning("failed to delete stale UDP conntrack entries: %s", error)

@@ -1,7 +1,7 @@
-"""Which pods clients of other nodes reach, where a Service keeps traffic near to them. Pure.
+"""The backends for clients of other nodes when a Service keeps traffic local. Pure.
 
-The nodes of a machine all answer at the Service's address, so that a client may come to the proxy
-of another node than its own. Which node is its own follows from the range that its address is in.
+All nodes of a host serve a Service's address, so a client may reach the proxy of another node. The
+pod CIDR that contains the client's address identifies its own node.
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ Network = IPv4Network | IPv6Network
 
 @dataclass(frozen=True)
 class Ranges:
-    """Addresses of pods, of one IP family: of this node, and of all nodes."""
+    """The pod CIDRs of this node and of the cluster, for one IP family."""
 
     own: Network
     all: Network
 
     def of(self, address: str) -> Network:
-        """That of its node: all nodes have ranges of one size."""
+        """Return the node pod CIDR that contains this address. All nodes' CIDRs have one size."""
         return ip_network((address, self.own.prefixlen), strict=False)
 
     def is_elsewhere(self, address: str) -> bool:
-        """Whether it is a pod's of another node; processes of the machine are at home here."""
+        """Whether the address belongs to a pod of another node. Host processes count as local."""
         found = ip_address(address)
         return found in self.all and found not in self.own
 
 
 @dataclass(frozen=True)
 class Inside:
-    """What clients in the cluster reach at an address for those outside that keeps these to near
-    backends: for them it is as if they had gone out to a load balancer and come back in.
+    """The backends for in-cluster clients of an external address with a Local traffic policy.
 
-    `machine`: the machine's own addresses. `pods`: the range of the pods that count as inside; ""
-    where pods have no ranges to tell them by.
+    These clients are treated as if they had gone through an external load balancer. `machine` holds
+    the host's addresses. `pods` is the CIDR of the pods that count as in-cluster, or "" if pods
+    have no CIDRs.
     """
 
     machine: tuple[str, ...]
@@ -53,8 +53,7 @@ class Inside:
 
 @dataclass(frozen=True)
 class Locality:
-    """`others`: the backends for clients of other nodes, by the ranges of their pods; `rest`: for
-    those of nodes that are not among them."""
+    """The backends for clients of other nodes: `others` by pod CIDR, and `rest` as the default."""
 
     ranges: Ranges
     others: Mapping[Network, tuple[Backend, ...]] = field(default_factory=dict)

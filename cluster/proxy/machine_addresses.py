@@ -1,4 +1,4 @@
-"""The addresses at which others reach this machine, and its own 127.0.0.1 and ::1."""
+"""The host's external addresses, plus 127.0.0.1 and ::1."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ LOCALHOST = ("127.0.0.1", "::1")
 
 
 def table(family: str = IPV4) -> list[str]:
-    """What else the loopback interface has is that of nodes, of any cluster."""
+    """Return the host's addresses. Other loopback addresses belong to nodes and are omitted."""
     return [address for name, address in _own(family) if name != "lo" or address in LOCALHOST]
 
 
 def every(family: str = IPV4) -> list[str]:
-    """Those of nodes too."""
+    """Return the host's addresses, including those of nodes."""
     return [address for _, address in _own(family)]
 
 
 def _own(family: str) -> list[tuple[str, str]]:
-    """Without those of Services that it only answers at."""
+    """Return (link, address) pairs, except the addresses that are held for Services."""
     found = interfaces.addresses() if family == IPV4 else interfaces.addresses_ipv6()
     return [each for each in found if not is_holder(each[0])]

@@ -1,4 +1,4 @@
-"""The address ranges of a node and its neighbours, for the rules of its kernel. Pure."""
+"""The pod CIDRs that a node's kernel rules depend on. Pure."""
 
 from __future__ import annotations
 
@@ -15,22 +15,22 @@ from cluster.proxy.rules import Rule
 
 @dataclass(frozen=True)
 class NodeRanges:
-    """Of one IP family."""
+    """The CIDRs of one IP family."""
 
     table: str
-    """The name for the node's rules."""
+    """The name of the node's rules."""
     pods: str
-    """The range of this node's pods."""
+    """The pod CIDR of this node."""
     all_pods: str
-    """The range of the whole cluster's pods."""
+    """The pod CIDR of the cluster."""
     beside: Sequence[str] = ()
-    """The ranges of all nodes on this machine, with its own."""
+    """The pod CIDRs of all nodes on this host, including this node."""
     is_first: bool = False
-    """Whether external clients reach this node before the others on its machine."""
+    """Whether this node receives the host's external traffic."""
 
     @classmethod
     def each(cls, settings: Settings) -> list[NodeRanges]:
-        """One for each IP family of the node's pods."""
+        """Return one instance per IP family of the node's pods."""
         return [cls._of(settings, name) for name in ip_families.of_list(settings.pods)]
 
     @classmethod
@@ -45,17 +45,15 @@ class NodeRanges:
 
     @property
     def address(self) -> str:
-        """The node's own address in `pods`: SNAT to it brings answers back to this node."""
+        """The node's address in `pods`. SNAT to this address routes replies through the node."""
         return str(ip_network(self.pods)[1])
 
     def is_pod(self, address: str) -> bool:
-        """Connections to other backends need SNAT: else their answers may not come back through
-        this node."""
+        """Whether the address is in the cluster's pod CIDR. Other backends need SNAT."""
         return ip_address(address) in ip_network(self.all_pods)
 
 
 def has_others(rule: Rule) -> bool:
-    """Whether clients that are not this node's pods may find backends at another node of the
-    machine."""
+    """Whether another node on the host may have backends for clients of other nodes."""
     near = rule.locality
     return near is not None and bool(near.rest or any(near.others.values()))

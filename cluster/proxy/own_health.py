@@ -1,5 +1,4 @@
-"""What kube-proxy tells at ports of its own: whether its rules are in place, which load balancers
-ask that send to every node, and its mode."""
+"""kube-proxy's own endpoints: its health, which load balancers check, and its mode."""
 
 from __future__ import annotations
 
@@ -21,8 +20,11 @@ _NOT_FOUND = response(404, b"404 page not found\n", "text/plain")
 
 @dataclass(frozen=True)
 class State:
-    """`problem`: why the rules are not in place, or "". `updated_s`: when they last were. `node`:
-    the object, None if it is gone."""
+    """Accessors for the proxy's state.
+
+    `problem` returns why the rules are out of date, or "". `updated_s` returns when they were last
+    current. `node` returns the Node object, or None if it was deleted.
+    """
 
     problem: Callable[[], str]
     updated_s: Callable[[], float]
@@ -36,7 +38,7 @@ class OwnHealth:
     owner: str = "kube-proxy"
 
     def answer(self, path: str) -> bytes:
-        """A node that is about to go gets no new connections, though its proxy lives."""
+        """Report health. A node that is being deleted is live but not eligible for new traffic."""
         healthy, now_s = not self.state.problem(), self.state.now_s()
         updated_s = now_s if healthy else self.state.updated_s()
         told = {
@@ -63,7 +65,7 @@ class Mode:
 
 
 def answers(places: Iterable[Here], mode: str, state: State) -> dict[Address, Answering]:
-    """At the node's address, and by one node of a machine at the machine's."""
+    """Return the endpoints on the node's address and, for one node per host, on the host's."""
     hosts = [host for here in places for host in _hosts(here)]
     found: dict[Address, Answering] = {(host, HEALTH_PORT): OwnHealth(state) for host in hosts}
     return found | {(host, MODE_PORT): Mode(mode) for host in hosts if host in LOCALHOST}

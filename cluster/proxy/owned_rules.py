@@ -1,4 +1,4 @@
-"""The rules of a node by their owners, so that a change costs only what one owner has. Pure."""
+"""A node's rules grouped by owner, so that an update costs only that owner's rules. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class OwnedRules:
         self._of: dict[str, dict[Frontend, Rule]] = {}
 
     def replace(self, owner: str, rules: Mapping[Frontend, Rule]) -> None:
-        """A rule that is as before stays the same object: the proxier looks for that."""
+        """Set an owner's rules. Unchanged rules keep their identity, which the proxier checks."""
         before = self._of.get(owner, {})
         kept = {f: before[f] if before.get(f) == rule else rule for f, rule in rules.items()}
         if kept:

@@ -1,8 +1,8 @@
-"""Which addresses a node answers for Services, and where their traffic goes. Pure.
+"""Computes the Service addresses that a node serves and their backends. Pure.
 
-Follows kube-proxy: ready endpoints only; if there are none, those that still serve while they
-terminate; with a Local traffic policy only endpoints of this node, else those that hints name for
-it or its zone; session affinity by client. All modes of the proxy make these rules come true.
+The rules follow kube-proxy. Only ready endpoints are used, or serving terminating endpoints if none
+is ready. A Local traffic policy restricts them to this node; otherwise topology hints for the node
+or its zone apply. Session affinity is by client address. All proxy modes implement these rules.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ SERVICE_LABEL = "kubernetes.io/service-name"
 AFFINITY_TIMEOUT_S = 10800.0
 _OVER = ("Succeeded", "Failed")
 _OF_OTHERS = ("service.kubernetes.io/service-proxy-name", "service.kubernetes.io/headless")
-"""Labels of Services and EndpointSlices that are for other proxies."""
+"""Labels that assign a Service or EndpointSlice to another proxy."""
 
 
 class Frontend(NamedTuple):
-    """An address that is listened on. `protocol`: "TCP" or "UDP"."""
+    """An address that the proxy serves. `protocol` is "TCP" or "UDP"."""
 
     host: str
     port: int
@@ -48,40 +48,44 @@ class Claim(IntEnum):
 
 @dataclass(frozen=True)
 class Rule:
-    """`affinity_s`: how long a client stays with its backend; None for round-robin. `owner`: the
-    Service, or the pod that asks for a port of the node, as NAMESPACE/NAME."""
+    """The backends of a frontend.
+
+    `affinity_s` is the session affinity timeout, or None for round-robin. `owner` is the Service,
+    or the pod with a host port, as NAMESPACE/NAME.
+    """
 
     owner: str
     backends: tuple[Backend, ...]
     affinity_s: float | None = None
     kind: str = "Service"
-    """Of the owner."""
+    """The kind of the owner."""
     shared: bool = True
-    """Whether the proxies of other nodes on the machine listen there too."""
+    """Whether the proxies of other nodes on the host also serve this address."""
     at_node: bool = False
-    """Whether the address is the node's or its machine's, and not one of the Service."""
+    """Whether the address belongs to the node or its host instead of the Service."""
     locality: Locality | None = None
-    """Of a Service whose clients keep to their own nodes."""
+    """Set if the Service keeps clients on their own nodes."""
     sources: tuple[str, ...] = ()
-    """The ranges of addresses that clients may have; all if there are none."""
+    """The allowed client CIDRs. Empty allows all clients."""
     inside: Inside | None = None
-    """For addresses of external traffic with the policy `Local`: the backends that clients in the
-    cluster reach there, which are not only those of this node."""
+    """For an external address with the `Local` policy: the backends for in-cluster clients, which
+    are not limited to this node.
+    """
     precedence: tuple[Claim, tuple[str, ...]] = field(default=(Claim.ALLOCATED, ()), compare=False)
     """The claim and the owner's age. Of two rules for one frontend, the lower one applies."""
 
     @property
     def is_sticky(self) -> bool:
-        """Whether a client stays with its backend."""
+        """Whether the rule has session affinity."""
         return self.affinity_s is not None
 
     @property
     def reachable(self) -> tuple[Backend, ...]:
-        """Those that some client may reach here; see `locality` for clients of other nodes."""
+        """The backends that any client may reach here. For other nodes' clients, see `locality`."""
         return self.backends if self.inside is None else (*self.backends, *self.inside.backends)
 
     def backends_of(self, client: str) -> tuple[Backend, ...]:
-        """Those that a client with this address may reach."""
+        """Return the backends that a client with this address may reach."""
         if self.sources and not any(ip_address(client) in ip_network(s) for s in self.sources):
             return ()
         if self.inside is not None and self.inside.has(client):
@@ -92,11 +96,10 @@ class Rule:
 
 @dataclass(frozen=True)
 class Here:
-    """The node whose rules they are, with its addresses of one IP family: each has its own rules.
-    `ranges`: None where pods have no ranges to tell them by.
+    """The node that rules are computed for, with its addresses of one IP family.
 
-    `beside`: the names of all nodes on its machine, `machine` the addresses of that which this node
-    answers at for all of them.
+    `ranges` is None if pods have no CIDRs. `beside` names all nodes on the same host, and `machine`
+    holds the host addresses that this node serves for all of them.
     """
 
     node: str
@@ -109,7 +112,7 @@ class Here:
 
 
 def build(services: Iterable[Object], slices: Iterable[Object], here: Here) -> dict[Frontend, Rule]:
-    """All rules of a node for one IP family."""
+    """Return all rules of a node for one IP family."""
     by_service = defaultdict(list)
     for item in slices:
         for key in service_of(item):
@@ -135,7 +138,7 @@ def merge(
 
 
 def service_of(piece: Object) -> list[str]:
-    """The Service whose EndpointSlice it is, as NAMESPACE/NAME, if that has addresses."""
+    """Return the NAMESPACE/NAME of an EndpointSlice's Service, if this proxy handles it."""
     name = (piece["metadata"].get("labels") or {}).get(SERVICE_LABEL)
     if not name or _is_of_others(piece) or piece.get("addressType") == "FQDN":
         return []
@@ -143,7 +146,7 @@ def service_of(piece: Object) -> list[str]:
 
 
 def of_service(service: Object, slices: Sequence[Object], here: Here) -> dict[Frontend, Rule]:
-    """Frontends without a backend refuse connections."""
+    """Return a Service's rules. Frontends without backends reject connections."""
     if not (address := address_of(service, here.family)):
         return {}
     rules: dict[Frontend, Rule] = {}
@@ -179,7 +182,7 @@ def _key(service: Object) -> str:
 
 
 def address_of(service: Object, family: str) -> str:
-    """Its cluster IP, if traffic to there is this proxy's business; or ""."""
+    """Return the Service's cluster IP, or "" if this proxy does not handle it."""
     if service["spec"].get("type") == "ExternalName" or _is_of_others(service):
         return ""
     return ip_families.first(ip_families.of_service(service), family)
@@ -191,7 +194,7 @@ def _is_of_others(found: Object) -> bool:
 
 @dataclass(frozen=True)
 class _OfPort:
-    """One port of a Service, with all its endpoints."""
+    """One port of a Service with all its endpoints."""
 
     service: Object
     address: str
@@ -234,9 +237,12 @@ class _OfPort:
         return replace(rule, locality=_locality(self.found, self.here.ranges, local=local))
 
     def _outside(self, near: Collection[str], address: str = "", *, own_pods: bool = False) -> Rule:
-        """The rule for external traffic. `near`: the nodes that the policy `Local` means.
-        `address`: that of the Service; a machine that holds it makes its own connections from
-        there. `own_pods`: only this node's pods count as clients in the cluster."""
+        """Return the rule for external traffic.
+
+        `near` holds the nodes that count as local under the `Local` policy. `address` is the
+        Service address, which is also the source address of connections from a host that holds it.
+        With `own_pods`, only this node's pods count as in-cluster clients.
+        """
         everywhere = self._rule(self._near())
         if self.service["spec"].get("externalTrafficPolicy") != "Local":
             return everywhere
@@ -260,8 +266,7 @@ class _OfPort:
 
 
 def balancer_addresses(service: Object, family: str) -> Iterator[str]:
-    """Addresses of its load balancer that lead to nodes unchanged. One that speaks for its clients
-    (ipMode: Proxy) has to be asked itself."""
+    """Yield the load balancer's VIPs. Addresses with `ipMode: Proxy` are not intercepted."""
     balancer = (service.get("status") or {}).get("loadBalancer") or {}
     for entry in balancer.get("ingress") or ():
         address = ip_families.canonical(entry.get("ip") or "")
@@ -271,8 +276,11 @@ def balancer_addresses(service: Object, family: str) -> Iterator[str]:
 
 
 def _sources(spec: Object, node_ip: str, address: str) -> tuple[str, ...]:
-    """Who may come to this address of a load balancer. If the node may and has the address itself,
-    its connections come from there."""
+    """Return the allowed sources of a load balancer address.
+
+    If the node is allowed, so is the address itself, because the node's connections originate from
+    it.
+    """
     given = [each.strip() for each in spec.get("loadBalancerSourceRanges") or ()]
     same = ip_families.among(given, ip_families.of(address))
     ranges = [ip_network(each, strict=False) for each in same]
@@ -284,15 +292,14 @@ def _sources(spec: Object, node_ip: str, address: str) -> tuple[str, ...]:
 
 
 def of_host_ports(pods: Iterable[Object], node_ip: str) -> dict[Frontend, Rule]:
-    """Ports of the node that its own pods' containers are to be reached at (`hostPort`), at one of
-    its addresses."""
+    """Return the rules for the `hostPort`s of the node's pods on one of its addresses."""
     rules: dict[Frontend, Rule] = {}
     everywhere = "::" if ":" in node_ip else "0.0.0.0"
     for pod in pods:
         namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
         ip = ip_families.of_pod(pod, ip_families.of(node_ip))
         if not ip or ip == node_ip or pod["status"].get("phase") in _OVER:
-            continue  # with the node's network a container listens there itself
+            continue  # With host networking, the container binds the port itself.
         for port in host_ports(pod):
             host = port.get("hostIP") or everywhere
             # The API server accepts any text as `hostIP`.
@@ -314,7 +321,7 @@ def host_ports(pod: Object) -> list[Object]:
 
 
 def _locality(found: Sequence[Endpoint], ranges: Ranges, *, local: bool) -> Locality | None:
-    """None if clients of all nodes are served alike."""
+    """Return the backends for other nodes' clients, or None if all clients are treated alike."""
     elsewhere = [each for each in found if ranges.is_elsewhere(each[1].host)]
     if local:
         others = defaultdict(list)

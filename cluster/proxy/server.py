@@ -1,4 +1,4 @@
-"""The kube-proxy component: follows Services and EndpointSlices and keeps the rules in force."""
+"""The kube-proxy component. It watches Services and EndpointSlices and applies the rules."""
 
 from __future__ import annotations
 
@@ -34,32 +34,32 @@ log = logging.getLogger(__name__)
 _QUIET_S = 0.02
 _RETRY_S = 5.0
 _LOOK_S = 30.0
-"""Without a change: addresses of the machine come and go, and ports that were taken get free."""
+"""Resync interval. Host addresses change and occupied ports become free without any event."""
 _PODS, _OWN = "pods with ports of the node", "the proxy itself"
 
 
 @dataclass(frozen=True, kw_only=True)
 class ProxySettings:
     node_name: str
-    """Whose traffic it carries."""
+    """The node whose traffic is proxied."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     mode: str = "userspace"
-    """What carries the traffic: a module of `cluster.proxy.modes`."""
+    """The proxy mode: a module of `cluster.proxy.modes`."""
     ipvs_scheduler: str = "rr"
-    """In mode `ipvs`."""
+    """The scheduler in `ipvs` mode."""
     max_connections: int = 4096
-    """In mode `userspace`, at a time."""
+    """The limit of concurrent connections in `userspace` mode."""
     table: str = ""
-    """The name of its rules in the kernel."""
+    """The name of the kernel rules."""
     for_machine: bool = False
-    """Whether it also answers at the machine's own addresses: one node of each machine does."""
+    """Whether this proxy also serves the host's addresses. One node per host does."""
     pods_cidr: str = ""
-    """The pods of all nodes, where pods have networks of their own; one range of each IP family."""
+    """The cluster's pod CIDRs, one per IP family, if pods have their own networks."""
     beside: Mapping[str, str] = field(default_factory=dict)
-    """By name: the pods' range of each node on its machine."""
+    """The pod CIDR of each node on the same host, by node name."""
     load_balancers: Sequence[str] = ()
-    """Ranges of addresses that other machines of the network ask for."""
+    """Load balancer address ranges to announce to other hosts on the network."""
 
 
 class Proxy:
@@ -121,7 +121,7 @@ class Proxy:
         self._changed.set()
 
     def _on_node(self, _kind: str, old: Any, new: Any) -> None:
-        """Heartbeats change nothing here."""
+        """Trigger an update when the node's addresses, CIDRs or zone change."""
         if _place(old) != _place(new):
             self._changed.set()
 
@@ -140,7 +140,7 @@ class Proxy:
                     await self._changed.wait()
             except TimeoutError:
                 continue
-            await self._seams.clock.sleep(_QUIET_S)  # changes come in bursts
+            await self._seams.clock.sleep(_QUIET_S)  # Changes come in bursts.
 
     async def _apply(self) -> None:
         self._update(self._where())
@@ -159,15 +159,15 @@ class Proxy:
         self._failed, self._problem, self._updated_s = failed, "", self._seams.clock.wall()
 
     def _announce(self, hosts: set[str]) -> None:
-        """One node of each machine does."""
+        """Announce IPv6 load balancer addresses, if this node serves the host's addresses."""
         pool = self._settings.load_balancers if self._settings.for_machine else ()
         try:
             neighbours.answer_for(hosts, pool)
         except OSError as error:
-            log.warning("other machines do not find IPv6 addresses of load balancers: %s", error)
+            log.warning("failed to announce IPv6 load balancer addresses: %s", error)
 
     def _update(self, places: Sequence[Here]) -> None:
-        """The rules of all Services that have changed, or of all if the node has."""
+        """Recompute the rules of the changed Services, or of all Services if the node changed."""
         outdated, self._outdated = self._outdated, set()
         if places != self._places:
             outdated = outdated | set(self._services.keys())
@@ -189,7 +189,7 @@ class Proxy:
         self._rules.replace(_PODS, host_ports)
 
     def _where(self) -> Sequence[Here]:
-        """The node with its addresses of each IP family of the cluster."""
+        """Describe the node once per IP family of the cluster."""
         ips, pods, zone = _place(self._nodes.get(self._node_name))
         families = ip_families.of_list(self._settings.pods_cidr) or [IPV4]
         return [self._here(family, ips, pods, zone) for family in families]
@@ -274,7 +274,7 @@ def _of_mode(settings: ProxySettings) -> modes.Settings:
 
 
 def _place(node: Any) -> tuple[list[str], list[str], str]:
-    """What the rules need to know of the node: its addresses, the ranges of its pods, its zone."""
+    """Return the node's addresses, pod CIDRs and zone."""
     spec = (node or {}).get("spec") or {}
     pods = spec.get("podCIDRs") or [each for each in (spec.get("podCIDR"),) if each]
     return _internal_ips(node), pods, meta.zone(node or {})

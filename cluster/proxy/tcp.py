@@ -1,4 +1,4 @@
-"""Carries TCP connections between a client and a backend, byte for byte."""
+"""Forwards TCP connections between clients and backends."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CONNECT_TIMEOUT_S = 5.0
 
 @dataclass
 class Limit:
-    """Connections of one proxy, all frontends together; those beyond are reset."""
+    """The connection limit across all frontends of a proxy. Excess connections are reset."""
 
     connections_max: int
     open: set[Half] = field(default_factory=set)
@@ -31,10 +31,11 @@ class Limit:
 
 
 class Half(asyncio.Protocol):
-    """One side. What it reads is written to `peer`; a full peer pauses the reading.
+    """One side of a connection. It writes what it reads to `peer`, with backpressure.
 
-    Bytes can arrive before there is a peer: a backend may speak first, and uvloop reads from an
-    accepted connection even if it was paused at once. They are kept, and reading is paused.
+    Data can arrive before there is a peer: a backend may send first, and uvloop reads from an
+    accepted connection even if it was paused immediately. That data is buffered and reading is
+    paused.
     """
 
     def __init__(self) -> None:
@@ -47,7 +48,7 @@ class Half(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
 
     def join(self, peer: Half) -> None:
-        """From now on what this side reads goes to `peer`, what it has read already first."""
+        """Forward this side's data to `peer`, starting with the buffered data."""
         self.peer = peer
         if self._early and peer.transport is not None:
             peer.transport.write(bytes(self._early))
@@ -69,12 +70,12 @@ class Half(asyncio.Protocol):
             self.peer.transport.write(data)
 
     def eof_received(self) -> bool:
-        """A half-close goes on to the other side; the connection ends when both are done."""
+        """Forward a half-close. The connection closes when both sides are done."""
         self._read_eof = True
         return True if self.peer is None else self._pass_on_eof(self.peer)
 
     def _pass_on_eof(self, peer: Half) -> bool:
-        """Whether this side stays open for what the other one still sends."""
+        """Forward EOF, and return whether this side must stay open for the peer's data."""
         if peer.transport is None or peer._read_eof:
             return False
         if peer.transport.can_write_eof():
@@ -104,7 +105,7 @@ class Half(asyncio.Protocol):
 
 
 class ClientHalf(Half):
-    """The accepted side: finds a backend before anything is read."""
+    """The client side of a connection. It connects to a backend before reading."""
 
     def __init__(self, balancer: Balancer, seams: Seams, limit: Limit, tasks: Tasks) -> None:
         super().__init__()
@@ -117,7 +118,9 @@ class ClientHalf(Half):
         super().connection_made(transport)
         assert self.transport is not None
         if len(self._limit.open) >= self._limit.connections_max:
-            log.warning("too many connections: one to %s is reset", self._balancer.rule.owner)
+            log.warning(
+                "connection limit reached: resetting a connection to %s", self._balancer.rule.owner
+            )
             self._reset()
             return
         self._limit.open.add(self)
@@ -142,7 +145,7 @@ class ClientHalf(Half):
         self._reset()
 
     def _reset(self) -> None:
-        """A reset, not an orderly end: the nearest to refusing what was accepted already."""
+        """Send a TCP reset, which is the closest to refusing an accepted connection."""
         if self.transport is not None:
             sock = self.transport.get_extra_info("socket")
             if sock is not None:

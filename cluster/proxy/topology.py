@@ -1,4 +1,4 @@
-"""Which endpoints are near enough for a client, as the hints of EndpointSlices say. Pure."""
+"""Selects endpoints by the topology hints of EndpointSlices. Pure."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from cluster.machinery.endpoints import Endpoint, Object, is_ready
 
 
 def nearest(endpoints: Sequence[Endpoint], node: str, zone: str) -> Sequence[Endpoint]:
-    """Those for clients on this node, or else in this zone; all if that leaves clients without one.
+    """Return the endpoints hinted for this node, or else for its zone, or else all of them.
 
-    Hints count only if every ready endpoint has one: while they are being written some do not.
+    Hints are used only if every ready endpoint has one, because they are written gradually.
     """
     ready = [endpoint for endpoint in endpoints if is_ready(endpoint[0])]
     for kind, name in (("forNodes", node), ("forZones", zone)):

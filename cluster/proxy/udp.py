@@ -1,4 +1,4 @@
-"""Carries UDP datagrams: each client has its own socket to its backend until it falls silent."""
+"""Forwards UDP datagrams. Each client has its own backend socket until it becomes idle."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _WAITING_MAX = 16
 
 
 class _Flow(asyncio.DatagramProtocol):
-    """One client's conversation."""
+    """The flow of one client."""
 
     def __init__(self, frontend: UdpFrontend, client: Address, backend: Backend) -> None:
         self.backend = backend
@@ -80,7 +80,7 @@ class UdpFrontend(asyncio.DatagramProtocol):
     def _open(self, client: Address, now_s: float) -> _Flow | None:
         self._drop(client)
         if len(self._flows) >= _CLIENTS_MAX:
-            log.warning("too many UDP clients of %s", self._balancer.rule.owner)
+            log.warning("UDP client limit reached for %s", self._balancer.rule.owner)
             return None
         order = self._balancer.order(client[0], now_s)
         if not order:
@@ -97,7 +97,7 @@ class UdpFrontend(asyncio.DatagramProtocol):
             anywhere = "::" if ":" in flow.backend.host else "0.0.0.0"
             transport = await self._seams.network.listen_udp(anywhere, 0, lambda: flow)
         except OSError as error:
-            log.warning("no socket for a UDP client: %s", error)
+            log.warning("failed to open a socket for a UDP client: %s", error)
             return
         flow.opened(transport)
 

@@ -1,4 +1,4 @@
-"""The userspace proxy: sockets on Service addresses, shared with other nodes' by SO_REUSEPORT."""
+"""The userspace proxy. Nodes on one host share its Service sockets through SO_REUSEPORT."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ class _Open:
     steer: Callable[[bool], None]
 
     def follow(self, rule: Rule) -> None:
-        """Which pod a client belongs to is known to one proxy: it has to get all clients."""
+        """Update the rule. With session affinity, all clients are steered to one proxy."""
         if rule.is_sticky != self.balancer.rule.is_sticky:
             self.steer(rule.is_sticky)
         self.balancer.rule = rule
 
 
 class UserspaceProxy:
-    """`apply` makes the sockets match the rules. Connections that are open stay so.
+    """Keeps the listening sockets in line with the rules, without closing open connections.
 
-    `held`: where addresses go that the machine has not got; without it those cannot be served.
+    `held` assigns addresses that the host does not have. Without it, they cannot be served.
     """
 
     def __init__(
@@ -52,8 +52,10 @@ class UserspaceProxy:
         return set(self._open)
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
-        """Returns the frontends that could not be bound, and why. Those without a backend are not
-        listened on, so that they refuse connections."""
+        """Apply the rules and return the frontends that could not be bound, with the reasons.
+
+        Frontends without backends are not bound, so connections to them are refused.
+        """
         self._hold({frontend.host for frontend in rules})
         rules = {frontend: rule for frontend, rule in rules.items() if rule.reachable}
         failed = self._over_share(rules)
@@ -94,7 +96,7 @@ class UserspaceProxy:
             if self._held is not None:
                 self._held.keep(hosts)
         except OSError as error:
-            log.warning("addresses that the machine has not got are not served: %s", error)
+            log.warning("failed to assign Service addresses to this host: %s", error)
 
     async def _listen(self, frontend: Frontend, rule: Rule) -> _Open:
         balancer = Balancer(rule, self._seams.randomness.randrange(1 << 16))

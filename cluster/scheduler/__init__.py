@@ -1,11 +1,10 @@
-"""The scheduler: which node each pod runs on.
+"""The scheduler, which assigns pods to nodes.
 
-From the bottom up: `model` (what a pod asks for, as values), `columns` (nodes and their pods as
-arrays), `framework` (extension points, profiles, the scheduling cycle), `plugins` (one file
-each, under upstream's names), `preemption` (whose pods would have to go), `devices` (which ones
-claims get), `queue` (pods that wait), and the component, which follows the API and writes
-decisions.
+From the bottom up: `model` (a pod's requirements), `columns` (nodes and their pods as arrays),
+`framework` (extension points, profiles and the scheduling cycle), `plugins` (one file each, under
+upstream's names), `preemption` (victim selection), `devices` (allocation for claims), `queue`
+(pending pods), and the component, which watches the API and writes decisions.
 
-Everything up to and with the cycle is pure: (columns, pods) -> (bindings, reasons). Does not
-belong here: anything that changes pods or nodes other than by binding, preemption and conditions.
+Everything up to and including the cycle is pure: (columns, pods) -> (bindings, reasons). The
+scheduler changes pods only through bindings, preemption and conditions.
 """

@@ -1,4 +1,4 @@
-"""One attempt to schedule a pod or its group: decide, then bind or report why not."""
+"""One attempt to schedule a pod or its group: decide, then bind or report the failure."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ BROKEN = "running a scheduling plugin failed; the scheduler's log has more"
 
 
 class Attempts:
-    """Decisions are made at once, so that each sees those before it; the work that `begin` gives
-    back writes them and may take long."""
+    """Makes decisions synchronously, so that each one sees all earlier ones.
+
+    `begin` returns the work that writes a decision, which may be slow.
+    """
 
     def __init__(
         self,
@@ -49,7 +51,7 @@ class Attempts:
         self.metrics = Metrics()
 
     def begin(self, waiting: Waiting) -> Work:
-        """Decide for a pod from the queue. Returns the work that binds it. Never raises."""
+        """Decide where a queued pod goes, and return the work that binds it. Never raises."""
         pod, since_s = waiting.pod, self._clock.now()
         cycle = self._cycles[pod.scheduler_name]
         try:
@@ -73,7 +75,7 @@ class Attempts:
     # Groups
 
     def _members(self, waiting: Waiting, cycle: Cycle) -> list[Waiting]:
-        """The waiting pods of its group, itself first."""
+        """Return the queued pods of this pod's group, starting with the pod itself."""
         members, queue = [waiting], self._state.queue
         for pod in queue.pods():
             same = pod.uid != waiting.pod.uid and pod.scheduler_name == waiting.pod.scheduler_name
@@ -98,7 +100,7 @@ class Attempts:
         binds = next((extender for extender in extenders if extender.binds), None)
         await self._settle(waiting, decision, since_s, binds)
 
-    # What follows from a decision
+    # Acting on a decision
 
     def _settle(
         self, waiting: Waiting, decision: Decision, since_s: float, binds: Extender | None = None
@@ -118,7 +120,7 @@ class Attempts:
         return self._clock.now() - since_s
 
     def _nominate(self, pod: PodInfo, decision: Decision) -> None:
-        """Reserve the nominated node for the pod at once, before the API has the nomination."""
+        """Reserve the nominated node immediately, before the nomination is written."""
         nomination = decision.nomination or Nomination(keeps=True)
         if nomination.node:
             self._state.nominations.put(nomination.node, pod)
@@ -141,7 +143,7 @@ class Attempts:
         await self._tell(waiting.pod, message, "SchedulerError")
 
     async def _report(self, pod: PodInfo, decision: Decision) -> None:
-        """Tell why, and make room if that was decided."""
+        """Report why a pod is unschedulable, and preempt if that was decided."""
         nomination = decision.nomination or Nomination(keeps=True)
         node = nomination.node or (None if nomination.keeps else "")
         told = await self._tell(pod, decision.message, "Unschedulable", node)
@@ -151,7 +153,7 @@ class Attempts:
             await self._preempt(pod, nomination)
 
     async def _preempt(self, pod: PodInfo, nomination: Nomination) -> None:
-        """Victims go; pods of lower priority that were to have this node look for another."""
+        """Evict the victims, and clear the node's nominations of lower-priority pods."""
         handle, node = self._handles[pod.scheduler_name], nomination.node
         nominations = self._state.nominations
         for other in [*nominations.on(node)]:
@@ -175,7 +177,7 @@ class Attempts:
         try:
             await binder.report_failure(pod.pod, message, reason, nominated)
         except (NotThere, ApiError, ClientError) as error:
-            log.info("%s could not be told: %s", pod.key, error)
+            log.info("failed to update the scheduling condition of %s: %s", pod.key, error)
             return False
         return True
 

@@ -1,4 +1,4 @@
-"""Writing decisions: bindings, conditions and events, concurrently but bounded."""
+"""Writes bindings, conditions and events, with bounded concurrency."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ class Session:
         return f"{self._name}.{self._epoch}"
 
     def renew(self) -> None:
-        """Take a new identity. A late binding of the old one counts as another scheduler's."""
+        """Switch to a new identity. Late bindings of the old one count as another scheduler's."""
         self._epoch += 1
 
 
 class Binder:
-    """`bind` returns True only if the pod surely is on the node, False only if surely not.
+    """Binds pods. `bind` returns only once it knows for certain whether the pod is bound.
 
-    Each binding says who binds and which pods it knows of: an API server of this project refuses
-    it if others put pods on the node since.
+    Each binding identifies the scheduler and the pods that it has seen. raykube's API server
+    rejects it if another scheduler has put pods on the node since then.
     """
 
     parallel = 64
@@ -49,7 +49,7 @@ class Binder:
         session: Session,
         seen: Callable[[], str],
     ) -> None:
-        """`seen`: the resource version up to which all pods are known."""
+        """`seen` returns the resource version up to which all pods are known."""
         self._session, self._seen = session, seen
         self._client = client
         self._seams = seams
@@ -57,7 +57,7 @@ class Binder:
         self._slots = asyncio.Semaphore(self.parallel)
 
     async def bind(self, pod: Object, node: str) -> bool:
-        """Raises Overtaken, and ApiError when the server refused for another reason."""
+        """Bind a pod. Raises Overtaken, or ApiError if it is rejected for another reason."""
         async with self._slots:
             bound = await self._bind(pod, node)
         if bound:
@@ -95,13 +95,13 @@ class Binder:
         return True
 
     async def find(self, pod: Object) -> Object | None:
-        """The pod as it is now; None if it is gone. Raises ApiError, ClientError."""
+        """Get the current pod, or None if it is gone. Raises ApiError or ClientError."""
         metadata = pod["metadata"]
         found = await self._client.find("pods", metadata["name"], metadata["namespace"])
         return found if found and found["metadata"]["uid"] == metadata["uid"] else None
 
     async def _was_bound(self, pod: Object, node: str) -> bool:
-        """No answer came: the node stays taken until the server says what happened."""
+        """Poll for the outcome of a binding without a response. The node stays reserved."""
         while True:
             with contextlib.suppress(ApiError, ClientError):
                 found = await self.find(pod)
@@ -111,9 +111,9 @@ class Binder:
     async def report_failure(
         self, pod: Object, message: str, reason: str = "Unschedulable", nominated: str | None = None
     ) -> None:
-        """The FailedScheduling event, and PodScheduled=False unless it says so already.
+        """Record a FailedScheduling event and set PodScheduled=False if it has changed.
 
-        `nominated`: the node that room is made on ("" takes an older nomination back).
+        `nominated` is the node on which pods are being preempted, or "" to clear a nomination.
         """
         self._events.event(pod, "Warning", "FailedScheduling", message)
         status: Object = {}
@@ -128,13 +128,12 @@ class Binder:
             await self.patch_status(pod, status)
 
     async def nominate(self, pod: Object, node: str | None) -> None:
-        """Tell where a pod is about to be bound, or that it is not: autoscalers count on it. It is
-        only news, so that failures do not matter."""
+        """Set or clear nominatedNodeName, which autoscalers read. Failures are ignored."""
         with contextlib.suppress(NotThere, ApiError, ClientError):
             await self.patch_status(pod, {"nominatedNodeName": node})
 
     async def evict(self, victim: Object, preemptor: Object, node: str, scheduler: str) -> None:
-        """Mark a pod as disrupted and delete it; it may be gone already."""
+        """Mark a pod as disrupted and delete it, unless it is already gone."""
         message = f"{scheduler}: preempting to accommodate a higher priority pod"
         condition = self._condition(
             "DisruptionTarget", "True", "PreemptionByScheduler", message, {}
@@ -154,7 +153,7 @@ class Binder:
             self._events.event(victim, "Normal", "Preempted", text)
 
     async def patch_status(self, pod: Object, status: Object) -> None:
-        """Raises NotThere, ApiError, ClientError."""
+        """Patch a pod's status. Raises NotThere, ApiError or ClientError."""
         async with self._slots:
             await _there(patch_status(self._client, pod, status))
 
@@ -168,11 +167,11 @@ class Binder:
 
 
 class Overtaken(Exception):
-    """Another scheduler has given the node pods that this one had not seen."""
+    """Another scheduler has bound pods to the node that this scheduler had not seen."""
 
 
 class NotThere(Exception):
-    """The pod is gone, or another one has its name."""
+    """The pod was deleted, or another pod has its name."""
 
 
 async def _there(request: Awaitable[Any]) -> None:

@@ -1,4 +1,4 @@
-"""From a decision to a bound pod: reserve, permit, pre-bind, bind, post-bind; or all undone."""
+"""The binding cycle: reserve, permit, pre-bind, bind and post-bind, or unreserve on failure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 class Binding:
-    """Of one pod. `reserve` belongs to the decision and happens at once; `finish` may take long."""
+    """One pod's binding. `reserve` runs synchronously with the decision; `finish` may be slow."""
 
     def __init__(
         self,
@@ -30,10 +30,10 @@ class Binding:
         node: str,
         extender: Extender | None = None,
     ) -> None:
-        """`extender`: binds in place of the profile's plugins."""
+        """If given, `extender` binds the pod instead of the profile's plugins."""
         self._extender = extender
         self.is_overtaken = False
-        """Another scheduler was quicker on the node: the pod is tried again soon."""
+        """Whether another scheduler used the node first, so that the pod is retried soon."""
         self._handle, self._state = handle, state
         self._profile, self._waiting, self._node = profile, waiting, node
 
@@ -42,7 +42,7 @@ class Binding:
         return self._waiting.pod
 
     def reserve(self) -> str:
-        """Take the node; why it cannot be had, or ""."""
+        """Reserve the node. Return the reason for a failure, or ""."""
         self._state.assume(self._pod, self._node)
         try:
             for plugin in self._profile.reserves:
@@ -53,7 +53,7 @@ class Binding:
         return ""
 
     async def finish(self) -> str:
-        """Bind; why the pod is not bound, or ""."""
+        """Bind the pod. Return the reason for a failure, or ""."""
         pod, node = self._pod, self._node
         is_told = any(p.waits(self._handle.columns, pod) for p in self._profile.pre_binds)
         reason = await self._finish(pod, node, is_told)
@@ -86,7 +86,7 @@ class Binding:
             await plugin.pre_bind(self._handle, pod, node)
 
     async def _prepare_and_tell(self, pod: PodInfo, node: str) -> None:
-        """At the same time: what was reserved is to be written before it changes."""
+        """Run pre-bind and nominate concurrently, so reservations are written while current."""
         told = self._handle.binder.nominate(pod.pod, node)
         result, _ = await asyncio.gather(self._prepare(pod, node), told, return_exceptions=True)
         if result is not None:

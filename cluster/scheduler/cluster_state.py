@@ -1,4 +1,4 @@
-"""The scheduler's view of the cluster: columns, queue and nominations, kept by informer events."""
+"""The scheduler's view of the cluster (columns, queue, nominations), updated by informers."""
 
 from __future__ import annotations
 
@@ -36,8 +36,11 @@ CATALOGUED = (
 
 
 class ClusterState:
-    """Has the informers' handlers. Everything runs on one event loop, so the parts agree between
-    awaits. `assumed`: pods that are being bound, by uid, and since when."""
+    """The informer handlers and their state.
+
+    Everything runs on one event loop, so the state is consistent between awaits. `assumed` holds
+    the pods that are being bound, by UID, with the start time.
+    """
 
     def __init__(
         self, clock: Clock, profiles: Mapping[str, Profile], backoff_s: tuple[float, float]
@@ -81,7 +84,7 @@ class ClusterState:
             self._pending(old, new)
 
     def _gone(self, before: Object, now: Object | None) -> None:
-        """It was deleted or has ended. A binding under way finds that out by itself."""
+        """Remove a deleted or finished pod. A binding in progress detects this on its own."""
         uid = before["metadata"]["uid"]
         self.queue.remove(meta.key(before))
         self.nominations.remove(uid)
@@ -108,7 +111,7 @@ class ClusterState:
             self.nominations.remove(uid)
             return
         pod = PodInfo.of(new)
-        if pod.nominated and uid not in self.assumed:  # then it counts already
+        if pod.nominated and uid not in self.assumed:  # An assumed pod is already counted.
             self.nominations.put(pod.nominated, pod)
         elif old is not None and (old.get("status") or {}).get("nominatedNodeName"):
             self.nominations.remove(uid)
@@ -120,7 +123,7 @@ class ClusterState:
         else:
             self.queue.refresh(pod)
 
-    # A decision and what becomes of it
+    # Assumed pods
 
     def assume(self, pod: PodInfo, node: str) -> None:
         self.assumed[pod.uid] = (pod, self._clock.now())
@@ -128,11 +131,11 @@ class ClusterState:
         self.nominations.remove(pod.uid)
 
     def overdue(self, before_s: float) -> list[tuple[str, PodInfo]]:
-        """Assumptions that are older."""
+        """Return the pods that were assumed before `before_s`."""
         return [(uid, pod) for uid, (pod, since_s) in self.assumed.items() if since_s < before_s]
 
     def confirm(self, uid: str, pod: PodInfo, found: Object | None) -> None:
-        """The API was asked about an assumption: keep it only if the pod is bound, or may be."""
+        """Update an assumption from the API's pod. Keep it only if the pod is or may be bound."""
         if uid not in self.assumed:
             return
         if found is None:
@@ -142,7 +145,7 @@ class ClusterState:
             self.on_pod("update", None, found)
 
     def forget(self, pod: PodInfo) -> bool:
-        """Take an assumption back, unless the API confirmed a binding or the end meanwhile."""
+        """Undo an assumption, unless the API has reported the pod as bound or gone."""
         if self.assumed.pop(pod.uid, None) is None:
             return False
         self.columns.remove_pod(pod.uid)
@@ -151,14 +154,14 @@ class ClusterState:
 
 
 def _node_view(node: Object) -> tuple[Any, ...]:
-    """What decides where pods fit; heartbeats do not."""
+    """Return the node fields that affect scheduling, which excludes heartbeats."""
     status = node.get("status") or {}
     allocatable = status.get("allocatable") or status.get("capacity")
     return node.get("spec"), node["metadata"].get("labels"), allocatable, status.get("images")
 
 
 def _pod_view(pod: Object) -> tuple[Any, ...]:
-    """What decides where the pod fits, and what its node has left."""
+    """Return the pod fields that affect its placement and its node's free resources."""
     metadata, status = pod["metadata"], pod.get("status") or {}
     resizes = [
         (entry.get("resources"), entry.get("allocatedResources"))

@@ -1,4 +1,4 @@
-"""Scheduling with extenders: they filter and score nodes, and candidates of preemption."""
+"""Scheduling with extenders, which filter and score nodes and preemption candidates."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.preemption.candidates import pick
 
 EXTENDER = "Extender"
-"""Stands for extenders among the plugins that rejected a pod. Any event may let it fit."""
+"""The plugin name recorded for an extender's rejection. Any event retries such a pod."""
 NO_CANDIDATE = "preemption: extenders left no node to preempt on."
 
 
 async def decide(pod: PodInfo, cycle: Cycle, extenders: Sequence[Extender]) -> Decision:
-    """As `Cycle.decide`. Nodes may change while extenders answer, so the pod's fit is checked again
-    at the end. Raises ExtenderError."""
+    """Like `Cycle.decide`, with extenders. Raises ExtenderError.
+
+    Nodes may change while extenders respond, so the result is checked again at the end.
+    """
     columns = cycle.columns
     feasible, _, refused = cycle.feasible(pod)
     if refused is not None or not feasible.any():
@@ -64,7 +66,7 @@ async def _make_room(
 async def _choose(
     pod: PodInfo, cycle: Cycle, extenders: Sequence[Extender], nomination: Nomination
 ) -> Nomination:
-    """The best candidate that all extenders let through, with the victims that they leave."""
+    """Return the best candidate that all extenders accept, with the victims that they chose."""
     candidates = nomination.candidates
     for extender in extenders:
         try:

@@ -1,4 +1,4 @@
-"""Extenders: programs that filter and rank nodes, and bind, over HTTP (scheduler extender v1)."""
+"""The client for scheduler extenders (v1), which filter, score and bind over HTTP."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ from cluster.scheduler.preemption.candidates import importance
 log = logging.getLogger(__name__)
 
 SCALE = 10
-"""Extenders score 0..10, plugins 0..100."""
+"""Extenders score from 0 to 10, and plugins from 0 to 100."""
 
 
 class ExtenderError(Exception):
-    """It does not answer, or what it answers is wrong."""
+    """An extender did not respond, or its response is invalid."""
 
 
 @dataclass(frozen=True)
 class Verdict:
-    """`nodes`: those that are left; `failed`: why not the others, by node."""
+    """The `nodes` that passed an extender's filter, and the reason for each `failed` node."""
 
     nodes: frozenset[str]
     failed: Mapping[str, str] = field(default_factory=dict)
 
 
 class Extender:
-    """Of one entry of `extenders` in KubeSchedulerConfiguration, which was checked before."""
+    """One validated entry of `extenders` in a KubeSchedulerConfiguration."""
 
     def __init__(self, given: Mapping[str, Any], seams: Seams) -> None:
         url = urlsplit(str(given["urlPrefix"]))
@@ -55,7 +55,7 @@ class Extender:
         self._managed = {r["name"] for r in given.get("managedResources") or ()}
 
     def interested(self, pod: PodInfo) -> bool:
-        """In every pod, or in those that ask for resources that it manages."""
+        """Whether the extender handles this pod, according to its managed resources."""
         return not self._managed or any(name in self._managed for name in pod.requests)
 
     @property
@@ -63,7 +63,7 @@ class Extender:
         return bool(self._given.get("bindVerb"))
 
     async def filter(self, columns: Columns, pod: PodInfo, nodes: Sequence[str]) -> Verdict:
-        """Raises ExtenderError."""
+        """Filter nodes. Raises ExtenderError."""
         if not self._given.get("filterVerb") or not nodes:
             return Verdict(frozenset(nodes))
         answer = await self._ask("filterVerb", self._arguments(columns, pod, nodes))
@@ -80,7 +80,7 @@ class Extender:
     async def scores(
         self, columns: Columns, pod: PodInfo, nodes: Sequence[str]
     ) -> Mapping[str, int]:
-        """By node, on the scale of weighted plugins. An extender that fails has no opinion."""
+        """Return weighted scores by node, on the plugins' scale, or none if the extender fails."""
         if not self._given.get("prioritizeVerb") or not nodes:
             return {}
         weight = int(self._given.get("weight") or 1)
@@ -88,14 +88,15 @@ class Extender:
             answer = await self._ask("prioritizeVerb", self._arguments(columns, pod, nodes))
             return {each["Host"]: int(each["Score"]) * weight * SCALE for each in answer}
         except (ExtenderError, KeyError, TypeError, ValueError) as error:
-            log.warning("extender %s did not rank nodes: %s", self._given["urlPrefix"], error)
+            log.warning("extender %s failed to score nodes: %s", self._given["urlPrefix"], error)
             return {}
 
     async def preempt(
         self, columns: Columns, pod: PodInfo, candidates: Sequence[Candidate]
     ) -> Sequence[Candidate]:
-        """Those on which it lets the pod preempt, each with the victims that it chose of those on
-        the node. Raises ExtenderError."""
+        """Return the candidates that the extender accepts, with its victims. Raises
+        ExtenderError.
+        """
         if not self._given.get("preemptVerb"):
             return candidates
         answer = await self._ask("preemptVerb", self._victims(pod, candidates))
@@ -104,7 +105,9 @@ class Extender:
         return [candidate for candidate in found if candidate is not None]
 
     def _victims(self, pod: PodInfo, candidates: Sequence[Candidate]) -> Object:
-        """Pods by uid if it knows them itself, else as they are."""
+        """Build the request. Victims are sent as UIDs if the extender has a cache, or else
+        whole.
+        """
         cached = bool(self._given.get("nodeCacheCapable"))
         victims = {
             candidate.node: {
@@ -116,7 +119,7 @@ class Extender:
         return {"Pod": pod.pod, f"NodeNameTo{'Meta' if cached else ''}Victims": victims}
 
     def _candidate(self, columns: Columns, node: str, given: Object) -> Candidate | None:
-        """None if it may be ignored and names no victims; otherwise that is its error."""
+        """Parse a candidate. One without victims is skipped if ignorable, or else is an error."""
         there = {pod.uid: pod for pod in columns.pods_on(node)} if node in columns.rows else {}
         uids = [each["UID"] for each in given.get("Pods") or ()]
         if not uids and self.ignorable:
@@ -129,7 +132,7 @@ class Extender:
         return Candidate(node, tuple(victims), int(given.get("NumPDBViolations") or 0))
 
     async def bind(self, pod: PodInfo, node: str) -> None:
-        """Raises Unbindable."""
+        """Bind a pod through the extender. Raises Unbindable."""
         names = {"PodName": pod.name, "PodNamespace": pod.namespace, "PodUID": pod.uid}
         try:
             answer = await self._ask("bindVerb", {**names, "Node": node})
@@ -154,7 +157,7 @@ class Extender:
         try:
             response = await self._client.raw("POST", path, body=body, headers=headers)
             if response.status != 200:
-                raise ExtenderError(f"{path} answered {response.status}")
+                raise ExtenderError(f"{path} returned {response.status}")
             return orjson.loads(response.body)
         except (ClientError, orjson.JSONDecodeError) as error:
             raise ExtenderError(f"{path}: {error}") from error

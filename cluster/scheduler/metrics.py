@@ -1,4 +1,4 @@
-"""What the scheduler measures, under kube-scheduler's names."""
+"""The scheduler's metrics, under kube-scheduler's names."""
 
 from __future__ import annotations
 
@@ -10,25 +10,25 @@ from cluster.machinery.histogram import Histogram
 DURATION = "scheduler_scheduling_attempt_duration_seconds"
 ATTEMPTS_S = tuple(0.001 * 2**n for n in range(15))
 WAITS_S = tuple(0.01 * 2**n for n in range(20))
-"""Upper bounds of buckets: kube-scheduler's."""
+"""kube-scheduler's histogram buckets."""
 
 
 class Metrics:
     def __init__(self) -> None:
         self.attempts: Counter[tuple[str, str]] = Counter()
-        """By result and profile."""
+        """Attempts by result and profile."""
         self.durations: dict[tuple[str, str], Histogram] = {}
         self.algorithm, self.waited = Histogram(ATTEMPTS_S), Histogram(WAITS_S)
         self.preemptions = self.victims = 0
 
     def attempted(self, result: str, profile: str, duration_s: float) -> None:
-        """`result`: scheduled, unschedulable or error; from the pod's turn to the outcome."""
+        """Record an attempt and its duration. `result` is scheduled, unschedulable or error."""
         self.attempts[result, profile] += 1
         found = self.durations.setdefault((result, profile), Histogram(ATTEMPTS_S))
         found.observe(duration_s)
 
     def lines(self, pending: Mapping[str, int]) -> Iterator[str]:
-        """Prometheus text."""
+        """Yield the metrics as Prometheus text."""
         for (result, profile), count in sorted(self.attempts.items()):
             labels = f'profile="{profile}",result="{result}"'
             yield f"scheduler_schedule_attempts_total{{{labels}}} {count}"

@@ -1,4 +1,4 @@
-"""The scheduler component: one of several replicas leads and gives pods their nodes."""
+"""The scheduler component. The elected leader among its replicas schedules pods."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class SchedulerSettings(ElectedSettings):
     configuration: Mapping[str, Any] | None = None
     """A KubeSchedulerConfiguration of `kubescheduler.config.k8s.io/v1`, as an object."""
     plugins: Sequence[str] = ()
-    """More plugins: `module:Class`."""
+    """Additional plugins, as `module:Class`."""
 
 
 class Scheduler(Elected):
-    """A second scheduler beside this one needs its own `leaderElection.resourceName`."""
+    """The scheduler. A second scheduler needs its own `leaderElection.resourceName`."""
 
     lease_name = "kube-scheduler"
 
@@ -35,7 +35,7 @@ class Scheduler(Elected):
         self._term: Term | None = None
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Raises ValueError for a configuration that is wrong."""
+        """Start the scheduler. Raises ValueError for an invalid configuration."""
         settings = read(SchedulerSettings, config)
         registry, given = Registry(), settings.configuration
         registry.load(settings.plugins)

@@ -1,4 +1,4 @@
-"""One term of leadership: a fresh view of the cluster, and the loop over the queue."""
+"""One leadership term: a new view of the cluster and the scheduling loop."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ DEVICES = "/apis/resource.k8s.io/v1"
 class Term:
     flush_every_s = 30.0
     in_flight = 500
-    """The number of bindings in flight at once."""
+    """The maximum number of concurrent bindings."""
     overdue_s = 60.0
-    """Ask the API about a pod if no event has confirmed its binding after this time."""
+    """Check a pod with the API server if no event has confirmed its binding after this time."""
     slice_s = 0.005
-    """Schedule pods for this long before the event loop handles other work."""
+    """Yield to the event loop after scheduling for this long."""
 
     def __init__(self, client: Client, seams: Seams, settings: Settings) -> None:
         self._client, self._seams = client, seams
@@ -76,7 +76,7 @@ class Term:
         return informers
 
     async def _leave_out_what_is_not_served(self) -> None:
-        """An older API server knows no devices: there is nothing to follow then."""
+        """Skip the DRA watches if an older API server does not serve those resources."""
         status = 0
         with contextlib.suppress(ClientError):
             status = (await self._client.raw("GET", DEVICES)).status
@@ -125,7 +125,7 @@ class Term:
             await self._confirm()
 
     async def _confirm(self) -> None:
-        """Ask the API about pods whose bindings no event has confirmed: they may be gone."""
+        """Look up the pods whose bindings no event has confirmed, because they may be gone."""
         for uid, pod in self._state.overdue(self._seams.clock.now() - self.overdue_s):
             handle = self._handles[pod.scheduler_name]
             with contextlib.suppress(ApiError, ClientError):

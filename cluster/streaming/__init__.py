@@ -1,5 +1,5 @@
-"""Connections that were upgraded from HTTP: SPDY/3.1 and WebSocket, and bytes between them.
+"""Connections upgraded from HTTP to SPDY/3.1 or WebSocket, and relays between them.
 
-Belongs here: frames, streams, back-pressure. Pure: `spdy.headers`, `spdy.frames`, `spdy.session`.
-Does not belong here: what the bytes mean (exec, port-forward), who may send them, HTTP itself.
+This package handles frames, streams and backpressure. `spdy.headers`, `spdy.frames` and
+`spdy.session` are pure. The exec and port-forward protocols, authorization and HTTP are elsewhere.
 """

@@ -1,4 +1,4 @@
-"""What arrives on a stream or as the body of a request, and waits for its reader."""
+"""A bounded buffer for data that arrives on a stream or as a request body."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ HIGH_WATER_BYTES = 256 * 1024
 
 
 class Incoming:
-    """Holds about 256 KiB; then `pause` is called, and `resume` once there is room again."""
+    """Buffers about 256 KiB. It calls `pause` when full and `resume` when there is room again."""
 
     def __init__(self, pause: Callable[[], None], resume: Callable[[], None]) -> None:
         self._pause, self._resume = pause, resume
@@ -31,15 +31,15 @@ class Incoming:
         self._changed.set()
 
     def broke(self) -> None:
-        """The sender has gone; if all had come that makes no difference."""
+        """Record that the sender disconnected. This is an error only if data is missing."""
         self._broken = not self._ended
         self._changed.set()
 
     async def read(self) -> bytes:
-        """What has come, b"" at the end. Raises ConnectionError if the sender has gone."""
+        """Return buffered data, or b"" at the end. Raises ConnectionError after a disconnect."""
         while not self._pieces:
             if self._broken:
-                raise ConnectionResetError("the client went away")
+                raise ConnectionResetError("the client disconnected")
             if self._ended:
                 return b""
             self._changed.clear()

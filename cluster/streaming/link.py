@@ -1,4 +1,4 @@
-"""A connection as a pair of byte streams: read when somebody wants to, written with patience."""
+"""A connection as a pair of byte streams with backpressure in both directions."""
 
 from __future__ import annotations
 
@@ -16,17 +16,19 @@ SHORT_LINGER_S = 5.0
 
 
 class Channel(Protocol):
-    """Bytes both ways. A `Link` is one, and so are the messages of a WebSocket."""
+    """A bidirectional byte stream, such as a `Link` or the messages of a WebSocket."""
 
     async def read(self) -> bytes:
-        """What has come, b"" at the end. Raises ConnectionError if the connection broke."""
+        """Return received data, or b"" at the end. Raises ConnectionError on a broken
+        connection.
+        """
         ...
 
     async def write(self, data: bytes, *, urgent: bool = False) -> None:
-        """Waits while the other side reads too slowly. Raises ConnectionError.
+        """Write data, waiting while the peer reads too slowly. Raises ConnectionError.
 
-        What is urgent waits only behind 1 MiB: answers that the reading side gives must not
-        stop the reading while writers have filled the connection.
+        Urgent data waits only when 1 MiB is buffered. Otherwise the reader's own replies, such as
+        pongs, would block reading while writers have filled the connection.
         """
         ...
 
@@ -34,7 +36,7 @@ class Channel(Protocol):
 
 
 class Link(asyncio.Protocol):
-    """Holds at most about 256 KiB in each direction; what is more waits in the sender."""
+    """A connection that buffers at most about 256 KiB in each direction."""
 
     def __init__(self) -> None:
         self._transport: asyncio.Transport | None = None
@@ -46,7 +48,7 @@ class Link(asyncio.Protocol):
         self._half_open = False
         self._linger: asyncio.TimerHandle | None = None
         self.activity = 0
-        """Counts what passed, but for what was urgent (pings and the like): is it in use?"""
+        """Counts non-urgent traffic, for detecting idle connections."""
         self.closed = asyncio.Event()
 
     # -- what the transport calls ------------------------------------------------------------
@@ -62,7 +64,7 @@ class Link(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         self._incoming.end()
-        return self._half_open  # the other direction may go on; TLS cannot do that
+        return self._half_open  # TLS does not support half-closed connections.
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._incoming.end()
@@ -94,14 +96,14 @@ class Link(asyncio.Protocol):
             self._check()
 
     def end_writing(self) -> None:
-        """Tell the other side that nothing more comes; it may still send."""
+        """Half-close the connection. The peer can still send."""
         transport = self._open()
         if not self.closed.is_set() and transport.can_write_eof():
             with contextlib.suppress(OSError):
                 transport.write_eof()
 
     def close(self, linger_s: float = LINGER_S) -> None:
-        """Send what was written, then close. Who has not read it after `linger_s` is dropped."""
+        """Flush and close. The connection is aborted if the peer has not read within `linger_s`."""
         if not self.closed.is_set() and self._linger is None:
             self._open().close()
             self._linger = asyncio.get_running_loop().call_later(linger_s, self.abort)
@@ -130,7 +132,7 @@ class Link(asyncio.Protocol):
 
 
 async def end_when_idle(link: Link, clock: Clock, idle_s: float) -> None:
-    """Returns when nothing has passed for `idle_s`, give or take a quarter of it."""
+    """Return once the link has been idle for `idle_s`, give or take a quarter of that."""
     quiet = 0
     while quiet < 4:
         seen = link.activity
@@ -139,9 +141,9 @@ async def end_when_idle(link: Link, clock: Clock, idle_s: float) -> None:
 
 
 async def relay(client: Link, backend: Link) -> None:
-    """Carry bytes both ways until either side has ended; then both are closed.
+    """Copy data in both directions until either side closes, and then close both.
 
-    What the backend has said is delivered to its end; a client that has gone is not waited for.
+    The backend's remaining output is delivered, unless the client has disconnected.
     """
     works = _pump(client, backend), _pump(backend, client), _closed(client)
     try:
@@ -159,7 +161,7 @@ async def _closed(link: Link) -> bool:
 
 
 async def _pump(source: Link, sink: Link) -> bool:
-    """True at the end of the source, False if the sink broke."""
+    """Copy data. Return True at the end of the source, or False if a connection broke."""
     try:
         while data := await source.read():
             await sink.write(data)

@@ -1,4 +1,4 @@
-"""WebSocket (RFC 6455) on an upgraded connection, the server's side."""
+"""The server side of WebSocket (RFC 6455) on an upgraded connection."""
 
 from __future__ import annotations
 
@@ -19,24 +19,24 @@ NORMAL, PROTOCOL_ERROR, TOO_LARGE = 1000, 1002, 1009
 
 
 class HandshakeRefused(Exception):
-    """The request is no WebSocket handshake, or asks for what there is not; for a 400 or 403."""
+    """The handshake is invalid or requests something unsupported. Respond with 400 or 403."""
 
 
 def wanted(headers: Mapping[str, str]) -> bool:
-    """Whether a request (header names in lower case) asks for a WebSocket."""
+    """Whether a request asks for a WebSocket upgrade. Header names are in lower case."""
     return headers.get("upgrade", "").strip().lower() == "websocket"
 
 
 def offered(headers: Mapping[str, str]) -> list[str]:
-    """The subprotocols that the client knows, in its order of preference."""
+    """Return the subprotocols that the client offers, in its order of preference."""
     listed = headers.get("sec-websocket-protocol", "").split(",")
     return [name.strip() for name in listed if name.strip()]
 
 
 def negotiate(headers: Mapping[str, str], supported: Sequence[str]) -> str:
-    """The client's first subprotocol that is supported; "" if it names none at all.
+    """Return the client's first supported subprotocol, or "" if it offers none.
 
-    Raises HandshakeRefused.
+    Raises HandshakeRefused if none of the offered subprotocols is supported.
     """
     names = offered(headers)
     found = next((name for name in names if name in supported), "")
@@ -46,7 +46,7 @@ def negotiate(headers: Mapping[str, str], supported: Sequence[str]) -> str:
 
 
 def accept_headers(headers: Mapping[str, str], subprotocol: str) -> dict[str, str]:
-    """The headers of the 101 answer. Raises HandshakeRefused."""
+    """Return the headers of the 101 response. Raises HandshakeRefused."""
     key = headers.get("sec-websocket-key", "").strip()
     if headers.get("sec-websocket-version", "").strip() != "13" or not key:
         raise HandshakeRefused("unable to upgrade: a WebSocket of version 13 with a key is needed")
@@ -60,7 +60,7 @@ def accept_headers(headers: Mapping[str, str], subprotocol: str) -> dict[str, st
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A part of a message, as it arrived: `first` and `last` say where messages begin and end."""
+    """A fragment of a message. `first` and `last` mark the message boundaries."""
 
     data: bytes
     first: bool
@@ -68,7 +68,7 @@ class Piece:
 
 
 class WebSocket:
-    """Messages are passed on in pieces, so none is ever held as a whole."""
+    """A WebSocket. Messages are passed on in fragments and never buffered whole."""
 
     def __init__(self, link: Link) -> None:
         self._link = link
@@ -78,7 +78,7 @@ class WebSocket:
         self._over = False
 
     async def receive(self) -> Piece | None:
-        """The next piece; None when the other side has closed, or broke the protocol."""
+        """Return the next fragment, or None after a close or a protocol violation."""
         while not self._pending and not self._over:
             data = await self._link.read()
             if not data:
@@ -101,14 +101,14 @@ class WebSocket:
                 await self._finish(event)
 
     async def _finish(self, event: CloseConnection) -> None:
-        """Answer a closing frame; a breach of the protocol is told with its own code."""
+        """Reply to a close frame, or close with the error code of a protocol violation."""
         if self._protocol.state is ConnectionState.REMOTE_CLOSING:
             await self._send(event.response(), urgent=True)
         elif self._protocol.state is ConnectionState.OPEN:
             await self._send(CloseConnection(event.code, event.reason), urgent=True)
 
     async def send(self, data: bytes, *, urgent: bool = False) -> None:
-        """One binary message. Raises ConnectionError."""
+        """Send one binary message. Raises ConnectionError."""
         await self._send(BytesMessage(data), urgent=urgent)
 
     async def send_text(self, data: bytes) -> None:
@@ -127,7 +127,7 @@ class WebSocket:
         await self._send(Ping(), urgent=True)
 
     async def close(self, code: int = NORMAL, reason: str = "") -> None:
-        """Say goodbye, once; the caller closes the link."""
+        """Send a close frame, at most once. The caller closes the link."""
         if self._protocol.state is ConnectionState.OPEN:
             await self._send(CloseConnection(code, reason), urgent=True)
 
@@ -146,7 +146,7 @@ class WebSocket:
 
 
 class WebSocketChannel:
-    """The bytes of binary messages, as a `Channel`: other protocols are tunnelled so."""
+    """Adapts binary messages to a `Channel`, for tunnelling other protocols."""
 
     def __init__(self, socket: WebSocket, link: Link) -> None:
         self._socket, self._link = socket, link

@@ -1,7 +1,7 @@
-"""What must hold at every revision, one file per promise. Pure: told of changes, tells violations.
+"""Invariants that must hold at every store revision, one module per guarantee. Pure.
 
-"As upstream guarantees it" means, throughout: a controller decides on what it has seen. So limits
-are those of any version of an owner that the controller may have acted on
-(`History.recent_specs`), and pods that were lost by themselves (a node died, a probe failed, a
-user deleted) are not counted against it.
+The checkers receive changes and yield violations. They check the guarantees as upstream gives them:
+a controller acts on the state that it has seen. Limits are therefore taken from any version of an
+owner that the controller may have acted on (`History.recent_specs`). Pods lost for other reasons,
+such as a node failure, a failed probe or a user's deletion, do not count against the controller.
 """

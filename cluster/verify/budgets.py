@@ -1,4 +1,4 @@
-"""PodDisruptionBudgets: an eviction never takes a pod that the budget could not spare."""
+"""Checks that evictions respect PodDisruptionBudgets."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from cluster.verify.history import Change, History, is_ready, replicas
 
 
 class Budgets:
-    """An eviction says in the pod that it is one, before it deletes the pod."""
+    """Recognizes an eviction by the condition that it adds to the pod before deleting it."""
 
     def __init__(self) -> None:
         self._losses: dict[str, list[float]] = {}
-        """By uid of a budget: when pods of it that were ready went without an eviction."""
+        """By budget UID: the times when ready pods were lost without an eviction."""
         self._matched_s: dict[str, float] = {}
-        """By uid of a budget: when its status last told how many pods are healthy."""
+        """By budget UID: when its status last had the correct number of healthy pods."""
         self._granted_s: dict[tuple[str, str], float] = {}
-        """By uid of a budget and name of a pod: the same when its eviction was allowed, which is
-        before the pod goes."""
+        """By budget UID and pod name: that time as of when the eviction was granted, which is
+        before the pod is deleted.
+        """
 
     def check(self, change: Change, history: History) -> Iterator[str]:
         if change.kind == "PodDisruptionBudget" and change.new is not None:
@@ -49,7 +50,7 @@ class Budgets:
         self._note_health(change, budget, history)
 
     def _note_health(self, change: Change, budget: Object, history: History) -> None:
-        """From when its status is true, only losses that come later excuse anything."""
+        """Record when the status is accurate. Only later losses can excuse a violation."""
         told = (budget.get("status") or {}).get("currentHealthy")
         if told == _healthy(budget, history):
             self._matched_s[budget["metadata"]["uid"]] = change.now_s
@@ -69,7 +70,7 @@ class Budgets:
 
 
 def _disrupted(budget: Object) -> set[str]:
-    """Names of pods that may be evicted, and are still there."""
+    """Return the names of pods whose eviction was granted and that still exist."""
     return set((budget.get("status") or {}).get("disruptedPods") or {})
 
 

@@ -1,4 +1,4 @@
-"""DaemonSets: one pod on a node (two while it surges), and updates that keep to maxUnavailable."""
+"""Checks that a DaemonSet has one pod per node (two in a surge) and respects maxUnavailable."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.verify.history import Change, History, is_active, is_going, is_read
 
 
 def node_of(pod: Object) -> str:
-    """Where it is, or is meant for."""
+    """Return the node that a pod is bound to or targets."""
     if node := pod["spec"].get("nodeName"):
         return str(node)
     affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
@@ -62,7 +62,7 @@ def _taken(change: Change, owner: Object, history: History) -> Iterator[str]:
     pods = history.of(uid, "Pod")
     served = {node_of(p) for p in pods if is_ready(p)}
     if node_of(change.obj) in served:
-        return  # Its successor is ready beside it.
+        return  # Its replacement on the node is ready.
     up = len(served)
     specs = history.recent_specs(owner, change.now_s)
     down = max(
@@ -74,5 +74,5 @@ def _taken(change: Change, owner: Object, history: History) -> Iterator[str]:
 
 
 def _serves(node: Object | None) -> bool:
-    """A node that is in no trouble (where it is, pods go by themselves)."""
+    """Whether a node is healthy. Pods on a tainted node may be lost for other reasons."""
     return node is not None and not (node.get("spec") or {}).get("taints")

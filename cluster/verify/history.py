@@ -1,4 +1,4 @@
-"""All objects at the newest revision, what they were shortly before, and who controls whom."""
+"""The objects at the latest revision, their recent versions and their owners."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ from raftstore.types import Event, KeyValue
 
 ROOT = "/registry/"
 WINDOW_S = 30.0
-"""How far back something still excuses what a controller does, in simulated seconds."""
+"""How long a past state can excuse a controller's action, in simulated seconds."""
 ROUNDED_S = 1.0
-"""Times of conditions are whole seconds."""
+"""Condition timestamps are rounded to whole seconds."""
 
 
 @dataclass(frozen=True)
 class Change:
-    """One object of a revision. `old` is None when it was created, `new` when it went."""
+    """A change to one object. `old` is None on creation, and `new` is None on deletion."""
 
     revision: int
     now_s: float
     kind: str
     key: str
-    """Resource and name, as in the store: "apps/deployments/default/web"."""
+    """The store key without its prefix, such as "apps/deployments/default/web"."""
     old: Object | None
     new: Object | None
 
@@ -36,7 +36,7 @@ class Change:
 
     @property
     def begins_to_go(self) -> bool:
-        """It is deleted, or marked as such, by this change."""
+        """Whether this change deletes the object or marks it for deletion."""
         if self.old is None or is_going(self.old):
             return False
         return self.new is None or is_going(self.new)
@@ -47,27 +47,27 @@ class History:
     objects: dict[str, Object] = field(default_factory=dict)
     by_kind: dict[str, dict[str, Object]] = field(default_factory=dict)
     by_uid: dict[str, Object] = field(default_factory=dict)
-    """Every object there ever was, in its last state."""
+    """The last state of every object that has existed."""
     children: dict[str, dict[str, Object]] = field(default_factory=dict)
-    """By uid of the controller: keys and objects that it controls now."""
+    """By controller UID: the objects that it currently controls, by key."""
     specs: dict[str, deque[tuple[float, Object]]] = field(default_factory=dict)
-    """By uid: versions of a spec, with the time until which each one was the newest."""
+    """By UID: past specs, each with the time when it was replaced."""
     lost: dict[str, list[float]] = field(default_factory=dict)
-    """By uid of the controller: when ready pods were lost that no controller took away."""
+    """By controller UID: the times when ready pods were lost without a controller's action."""
     ready_s: dict[str, float] = field(default_factory=dict)
-    """By uid of a pod: since when it has been ready."""
+    """By pod UID: when the pod became ready."""
     blamed: set[str] = field(default_factory=set)
-    """Uids of pods that users deleted or evicted, or are about to."""
+    """The UIDs of pods that users have deleted or evicted, or are about to."""
 
     def load(self, stored: Iterable[KeyValue], now_s: float) -> None:
-        """What was there before the first change."""
+        """Load the objects that existed before the first change."""
         for entry in stored:
             obj = json.loads(entry.value) if entry.value[:1] == b"{" else {}
             if "metadata" in obj:
                 self._take(entry.key.decode().removeprefix(ROOT), None, obj, now_s)
 
     def changes(self, revision: int, events: Sequence[Event], now_s: float) -> Iterator[Change]:
-        """Take in a revision; each change is told before the next one is taken in."""
+        """Apply a revision, yielding each change before the next one is applied."""
         for event in events:
             key = event.kv.key.decode().removeprefix(ROOT)
             new = None
@@ -99,13 +99,14 @@ class History:
             kept.append((now_s, old.get("spec") or {}))
 
     def is_available(self, pod: Object, owner: Object, now_s: float) -> bool:
-        """Whether it has been ready for so long, or was before it began to go, that its controller
-        has to know that it is available."""
+        """Whether a pod has been ready long enough that its controller must know it is
+        available.
+        """
         needed_s = float(owner["spec"].get("minReadySeconds") or 0)
         return now_s - self.ready_s.get(pod["metadata"]["uid"], now_s) >= needed_s + ROUNDED_S
 
     def alive(self, uid: str) -> Object | None:
-        """The object of that uid if it still exists."""
+        """Return the object with this UID if it still exists."""
         obj = self.by_uid.get(uid)
         if obj is None:
             return None
@@ -113,13 +114,13 @@ class History:
         return found if found and found["metadata"]["uid"] == uid else None
 
     def recent_specs(self, owner: Object, now_s: float) -> list[Object]:
-        """The spec now, and those that were the newest not long ago."""
+        """Return the current spec and those that were current within WINDOW_S."""
         kept = self.specs.get(owner["metadata"]["uid"], ())
         recent = [spec for until_s, spec in kept if until_s >= now_s - WINDOW_S]
         return [owner["spec"], *recent]
 
     def of(self, uid: str, kind: str) -> list[Object]:
-        """What it controls, of one kind."""
+        """Return the objects of one kind that the owner with this UID controls."""
         return [o for o in self.children.get(uid, {}).values() if o["kind"] == kind]
 
     def kinds(self, kind: str) -> list[Object]:
@@ -133,7 +134,7 @@ class History:
 
 
 def key_of(obj: Object) -> str:
-    """The store's key of an object that is not a view of another."""
+    """Return the store key of an object. Resources that are views of others have no key."""
     group = obj["apiVersion"].rpartition("/")[0]
     plural = PLURALS.get(obj["kind"], obj["kind"].lower() + "s")
     space = obj["metadata"].get("namespace", "")

@@ -1,4 +1,4 @@
-"""Jobs: each pod is counted once, nothing is taken back, and no more run than asked for."""
+"""Checks that a Job counts each pod once, never lowers a count and respects its parallelism."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ INDEX = "batch.kubernetes.io/job-completion-index"
 class Jobs:
     def __init__(self) -> None:
         self.older: set[str] = set()
-        """Uids of jobs from before the history began: it does not have all their pods."""
+        """The UIDs of Jobs that predate the history, which lacks some of their pods."""
         self._succeeded: dict[str, set[str]] = {}
         self._failed: dict[str, set[str]] = {}
         self._released: dict[str, set[str]] = {}
-        """By uid of the job: uids of pods that ended in success and were let go."""
+        """By Job UID: the UIDs of succeeded pods whose finalizer was removed."""
         self._going: set[str] = set()
-        """Uids of pods that were deleted before they ended: they count as failed."""
+        """The UIDs of pods that were deleted before finishing, which count as failed."""
 
     def check(self, change: Change, history: History) -> Iterator[str]:
         if change.kind == "Pod":
@@ -64,15 +64,15 @@ class Jobs:
         yield from _same_index(change, pods)
 
     def _let_go(self, change: Change, uid: str, history: History) -> Iterator[str]:
-        """A pod that succeeded is counted before its finalizer goes."""
+        """Check that a succeeded pod is counted before its finalizer is removed."""
         job = history.alive(uid)
         if job is None or is_going(job) or phase(change.obj) != "Succeeded":
             return
         if change.obj["metadata"]["uid"] in self._going:
-            return  # It counted as failed when it was deleted.
+            return  # It was counted as failed when it was deleted.
         conditions = {c["type"] for c in _conditions(job)}
         if conditions & {"FailureTarget", "Failed"}:
-            # Upstream: what has not been seen to end by then counts as failed, however it ends.
+            # As upstream, a pod that is not known to have finished by then counts as failed.
             self._failed.setdefault(uid, set()).add(change.obj["metadata"]["uid"])
         if conditions & {"FailureTarget", "Failed", "Complete"}:
             return
@@ -106,7 +106,7 @@ def _ended(change: Change, new: Object, before: Object, status: Object) -> Itera
     now = {c["type"] for c in _conditions(new) if c["status"] == "True"}
     final = {"Complete", "Failed"}
     if ended & final and ended & final != now & final:
-        yield f"{change.key} had ended ({ended & final}) and has not any more"
+        yield f"{change.key} lost its terminal condition ({ended & final})"
     goal = new["spec"].get("completions")
     fresh = "Complete" in now and "Complete" not in ended
     if fresh and goal is not None and int(status.get("succeeded") or 0) < int(goal):
@@ -137,7 +137,7 @@ def _conditions(job: Object) -> list[Object]:
 
 
 def _counts(job: Object) -> tuple[int, int]:
-    """(successes counted, pods that are about to be)."""
+    """Return the number of counted successes and the number of uncounted ones."""
     status = job.get("status") or {}
     waiting = (status.get("uncountedTerminatedPods") or {}).get("succeeded") or ()
     return int(status.get("succeeded") or 0), len(waiting)

@@ -1,4 +1,4 @@
-"""Who took a ready pod away: a controller, or the world? The second is noted as a loss."""
+"""Distinguishes ready pods that a controller deleted from pods lost for other reasons."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.verify.history import Change, History, is_going, is_ready
 
 
 def taken_by_controller(change: Change, history: History) -> bool:
-    """Whether a controller of workloads began to delete a ready pod by this change."""
+    """Whether this change is a workload controller starting to delete a ready pod."""
     if change.kind != "Pod" or change.old is None or not change.begins_to_go:
         return False
     space = history.objects.get(f"namespaces/{meta.namespace(change.old)}")
@@ -19,7 +19,7 @@ def taken_by_controller(change: Change, history: History) -> bool:
 
 
 def note(change: Change, history: History) -> None:
-    """A ready pod that is not ready any more, and was not taken by its controller."""
+    """Record a loss if a ready pod becomes unready without its controller's action."""
     if change.kind != "Pod" or change.old is None or not is_ready(change.old):
         return
     if change.new is not None and is_ready(change.new):

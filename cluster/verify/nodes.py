@@ -1,4 +1,4 @@
-"""Nodes: only a silent one is given up, and only pods of nodes that were given up are evicted."""
+"""Checks that only unresponsive nodes are marked unreachable, and only their pods are evicted."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from cluster.verify.history import Change, History
 
 EXCUSED_S = 5.0
 UNSEEN_S = 1.0
-"""The controller asks for the Lease up to this long before it gives a node up."""
+"""The controller reads the Lease up to this long before it marks a node unreachable."""
 
 
 class Nodes:
-    """`grace_s`: how long a node must have been silent."""
+    """Checks node lifecycle decisions. `grace_s` is the node monitor grace period."""
 
     def __init__(self, grace_s: float) -> None:
         self._grace_s = grace_s
         self._renewed_s: dict[str, tuple[float, float]] = {}
-        """By node: the last two renewals of its Lease."""
+        """By node: the times of its last two Lease renewals."""
         self._tainted_s: dict[str, float] = {}
-        """By node: when it last had a taint that evicts."""
+        """By node: when it last had a NoExecute taint."""
 
     def check(self, change: Change, history: History) -> Iterator[str]:
         if change.key.startswith("coordination.k8s.io/leases/kube-node-lease/"):
@@ -43,7 +43,7 @@ class Nodes:
             yield f"{name} is given up {silent_s:.1f} s after its last sign of life"
 
     def _silent_s(self, name: str, now_s: float) -> float:
-        """As far as the controller can know."""
+        """Return the time since the last renewal that the controller could have seen."""
         before_s, last_s = self._renewed_s.get(name, (0.0, 0.0))
         return now_s - (before_s if now_s - last_s < UNSEEN_S else last_s)
 

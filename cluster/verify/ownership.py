@@ -1,4 +1,4 @@
-"""Owners: who controls what, what is collected, and namespaces that end empty."""
+"""Checks ownership, garbage collection and that deleted namespaces are empty."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from cluster.machinery.meta import Object
 from cluster.verify.history import Change, History, is_going
 
 ASKED_S = 1.0
-"""The longest time between asking whether an owner is there and adopting for it."""
+"""The longest time between a controller's check of an owner and an adoption for it."""
 
 
 class Ownership:
-    """`removed`: keys that users delete themselves."""
+    """Checks owner references. `removed` holds the keys that users delete themselves."""
 
     def __init__(self, removed: set[str] | None = None) -> None:
         self.removed = set() if removed is None else removed
         self.asked_s = ASKED_S
         self._gone_namespaces: set[str] = set()
         self._going_s: dict[str, float] = {}
-        """By uid: since when an object has been going."""
+        """By UID: when the object's deletion started."""
 
     def check(self, change: Change, history: History) -> Iterator[str]:
         if is_going(change.obj) or change.new is None:
@@ -33,7 +33,7 @@ class Ownership:
             yield from self._collected(change, change.old, history)
 
     def _adopted(self, change: Change) -> Iterator[str]:
-        """Nothing is taken by an owner that has been going for a while: it was orphaned."""
+        """Check that an owner that has been terminating for a while adopts nothing."""
         if change.old is None or change.new is None or meta.controller_of(change.old):
             return
         reference = meta.controller_of(change.new)
@@ -42,7 +42,9 @@ class Ownership:
             yield f"{change.key} is adopted by {reference['name']}, which is going"
 
     def _collected(self, change: Change, old: Object, history: History) -> Iterator[str]:
-        """The collector takes what has no owner left (or waits to go with its owner)."""
+        """Check that a collected object has no owner left, or only owners that are being
+        deleted.
+        """
         references = old["metadata"].get("ownerReferences") or []
         space = history.objects.get(f"namespaces/{meta.namespace(old)}")
         if change.key in self.removed or not references or space is None or is_going(space):
@@ -81,7 +83,7 @@ def _controller(change: Change, old: Object, new: Object) -> Iterator[str]:
 
 
 def orphans(history: History) -> Iterator[tuple[str, str]]:
-    """At the end: what says that it is owned, and has no owner."""
+    """Yield the objects whose owners no longer exist. Used at the end of a run."""
     for key, obj in history.objects.items():
         references = obj["metadata"].get("ownerReferences") or ()
         if references and not any(history.alive(r["uid"]) for r in references):

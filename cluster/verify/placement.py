@@ -1,4 +1,4 @@
-"""Pods are bound to one node, once, and no node gets more than it has."""
+"""Checks that a pod is bound only once and that no node is overcommitted."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from cluster.verify.history import Change, History, is_over
 
 
 class Placement:
-    """Only pods that came through a scheduler count: others are for the kubelet to refuse."""
+    """Counts only pods that a scheduler bound. The kubelet rejects others that do not fit."""
 
     def __init__(self) -> None:
         self._bound: dict[str, dict[str, Amounts]] = {}
-        """By node and uid: what a pod asked for when it was bound."""
+        """By node and pod UID: the pod's requests when it was bound."""
         self.bindings = 0
 
     def taken(self, node: str, resource: str) -> int:

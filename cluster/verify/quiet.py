@@ -1,4 +1,4 @@
-"""At the end, when nothing fails any more: everything is as asked for, and nobody writes."""
+"""Checks that the cluster converges to the desired state and stops writing after faults stop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def unsettled(history: History) -> list[str]:
 
 
 def problems(history: History) -> Iterator[tuple[str, str]]:
-    """The keys of what is not yet as it should be, and why."""
+    """Yield the key and the reason for each object that has not converged."""
     for key, obj in history.objects.items():
         if is_going(obj):
             yield key, "is still being deleted"
@@ -78,7 +78,7 @@ def _job(obj: Object, history: History) -> Iterator[str]:
     conditions = (obj.get("status") or {}).get("conditions") or ()
     ended = any(c["type"] in ("Complete", "Failed") and c["status"] == "True" for c in conditions)
     if not ended and not obj["spec"].get("suspend"):
-        yield "has not ended"
+        yield "has not finished"
     if ended:
         yield from _differs(obj, {"active": 0, "terminating": 0})
 
@@ -91,7 +91,7 @@ def _budget(obj: Object, history: History) -> Iterator[str]:
 
 
 def _service(obj: Object, history: History) -> Iterator[str]:
-    """The ready addresses of its slices are its ready pods."""
+    """Check that the ready addresses of a Service's EndpointSlices match its ready pods."""
     selector = obj["spec"].get("selector")
     if not selector:
         return

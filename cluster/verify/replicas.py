@@ -1,4 +1,4 @@
-"""ReplicaSets make no more pods than asked for; Deployments keep to their limits."""
+"""Checks that ReplicaSets create no extra pods and Deployments respect their rollout limits."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster.verify.history import (
 
 
 def limits(spec: Object) -> tuple[int, int]:
-    """(most replicas, fewest available) of a Deployment's spec."""
+    """Return the maximum replicas and minimum available replicas of a Deployment's spec."""
     total = replicas(spec)
     strategy = spec.get("strategy") or {}
     if strategy.get("type") == "Recreate":
@@ -71,7 +71,7 @@ def _grown(change: Change, new: Object, history: History) -> Iterator[str]:
 
 
 def _recreated(change: Change, owner: Object, history: History) -> Iterator[str]:
-    """Recreate: no pod of an older template runs any more when the new ones come."""
+    """Check that with the Recreate strategy, no old pod runs when new pods are created."""
     specs = history.recent_specs(owner, change.now_s)
     if any((s.get("strategy") or {}).get("type") != "Recreate" for s in specs) or len(specs) > 2:
         return
@@ -84,7 +84,7 @@ def _recreated(change: Change, owner: Object, history: History) -> Iterator[str]
 
 
 def _taken(change: Change, history: History) -> Iterator[str]:
-    """No controller takes a ready pod away that a rollout cannot spare."""
+    """Check that a controller does not delete a ready pod that the rollout needs."""
     if not losses.taken_by_controller(change, history):
         return
     reference = meta.controller_of(change.obj)

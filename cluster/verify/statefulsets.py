@@ -1,4 +1,4 @@
-"""StatefulSets: in order, one at a time, and never two containers of one identity."""
+"""Checks StatefulSet ordering, one-at-a-time updates and at most one container per identity."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def is_parallel(spec: Object) -> bool:
 class StatefulSets:
     def __init__(self) -> None:
         self._ready_s: dict[str, float] = {}
-        """By namespace/name: when that pod was last ready (until now, if it is)."""
+        """By namespace/name: when the pod was last ready."""
         self._going_s: dict[str, float] = {}
 
     def check(self, change: Change, history: History) -> Iterator[str]:
@@ -54,7 +54,7 @@ class StatefulSets:
             yield from self._taken(change, owner, history)
 
     def _created(self, change: Change, owner: Object, history: History) -> Iterator[str]:
-        """All below it are ready, or were a moment ago."""
+        """Check that all pods with a lower ordinal are ready or were ready very recently."""
         pods = {ordinal(p): p for p in history.of(owner["metadata"]["uid"], "Pod")}
         specs = history.recent_specs(owner, change.now_s)
         start = max(map(first_ordinal, specs))
@@ -66,7 +66,7 @@ class StatefulSets:
                 yield f"{change.key} is created before {name} was ready"
 
     def _taken(self, change: Change, owner: Object, history: History) -> Iterator[str]:
-        """One at a time: nothing else of the set is down, unless it was lost by itself."""
+        """Check that no other pod of the set is down, except pods lost for other reasons."""
         uid = owner["metadata"]["uid"]
         mine = history.of(uid, "Pod")
         least = min(map(replicas, history.recent_specs(owner, change.now_s))) - 1
@@ -78,7 +78,7 @@ class StatefulSets:
 def same_identity(
     node: str, started: Any, containers: dict[str, dict[str, Any]], forced: set[str]
 ) -> str | None:
-    """A container begins to run: does another one with its name still run elsewhere?"""
+    """Check that no container with the same pod name runs elsewhere when a container starts."""
     for other, running in containers.items():
         for container in running.values():
             same = (container.namespace, container.name) == (started.namespace, started.name)

@@ -1,4 +1,4 @@
-"""Everything that workloads are promised, over all revisions."""
+"""Runs all workload checks on every revision."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Check = Callable[[Change, History], Iterator[str]]
 
 
 class Workloads:
-    """`removed`: keys of what users delete themselves."""
+    """The workload checks. `removed` holds the keys that users delete themselves."""
 
     def __init__(self, history: History, removed: set[str] | None = None) -> None:
         self.history = history
@@ -32,7 +32,7 @@ class Workloads:
         ]
 
     def check(self, change: Change) -> Iterator[str]:
-        """What is wrong with a change that the history has just taken in."""
+        """Yield the violations in a change that the history has just applied."""
         for check in self._checks:
             yield from check(change, self.history)
         losses.note(change, self.history)

@@ -107,7 +107,7 @@ def test_a_server_that_is_away_holds_up_its_own_pods_only(
         cluster.apply(user("during", "echo there", volume=source(server)))
 
         def told() -> bool:
-            return "did not answer" in cluster.kubectl("describe", "pod", "during")
+            return "did not respond" in cluster.kubectl("describe", "pod", "during")
 
         eventually(told)
         cluster.apply(user("other", "echo works", volume={"emptyDir": {}}, nodeName="node-1"))

@@ -13,7 +13,7 @@ from cluster import nfs
 
 def test_a_command_that_hangs_is_killed_with_its_children(tmp_path: Path) -> None:
     script = f"sleep 1000 & echo $! > {tmp_path}/child; wait"
-    with pytest.raises(TimeoutError, match="did not answer in 1 s"):
+    with pytest.raises(TimeoutError, match="did not respond within 1 s"):
         asyncio.run(nfs.run("sh", "-c", script, timeout_s=1))
     child = int((tmp_path / "child").read_text())
     eventually(lambda: not _runs(child), "the child ends")

@@ -1,1 +1,1 @@
-"""Controllers that work with any provider, named as upstream's."""
+"""The provider-independent cloud controllers, under upstream's names."""

@@ -1,4 +1,4 @@
-"""What a Node is told of its instance. Pure."""
+"""Applies instance metadata to Node objects. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.meta import Object
 UNINITIALIZED = node_object.UNINITIALIZED
 SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 PROVIDED_IP = node_object.PROVIDED_IP
-"""The annotation by which a kubelet says which address it was given."""
+"""The annotation in which a kubelet reports the address that it was configured with."""
 _TYPE = ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type")
 _ZONE = ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone")
 _REGION = ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region")
@@ -33,7 +33,7 @@ def without_taint(node: Object, key: str) -> list[Object]:
 
 
 def initialised(node: Object, found: InstanceMetadata) -> Object:
-    """The Node with what the cloud says of it, and without the taint."""
+    """Return the Node with the instance metadata applied and the uninitialized taint removed."""
     node = copy.deepcopy(node)
     spec = node.setdefault("spec", {})
     spec["taints"] = without_taint(node, UNINITIALIZED)
@@ -49,7 +49,7 @@ def initialised(node: Object, found: InstanceMetadata) -> Object:
 
 
 def missing_labels(node: Object) -> dict[str, str]:
-    """The stable names of labels that somebody changed by their older names, as upstream."""
+    """Return the stable labels that differ from their deprecated equivalents, as upstream."""
     labels = node["metadata"].get("labels") or {}
     pairs = (_TYPE, _ZONE, _REGION)
     return {
@@ -58,11 +58,12 @@ def missing_labels(node: Object) -> dict[str, str]:
 
 
 def addresses(node: Object, found: Sequence[Object]) -> list[Object]:
-    """For `status.addresses`. Raises CloudError if the kubelet's address is not the instance's."""
+    """Compute `status.addresses`. Raises CloudError if the instance lacks the kubelet's address."""
     present = (node.get("status") or {}).get("addresses") or []
     if not found:
         return list(present)
-    if not any(_is_ipv6(each) for each in found):  # those of pods' ranges are none of the cloud's
+    # The cloud does not know the node's pod CIDR addresses.
+    if not any(_is_ipv6(each) for each in found):
         found = [*found, *filter(_is_ipv6, present)]
     if not any(each["type"] == "Hostname" for each in found):
         found = [*found, *(each for each in present if each["type"] == "Hostname")]
@@ -78,7 +79,7 @@ def _is_ipv6(address: Object) -> bool:
 
 
 def _preferring(ips: Sequence[str], found: Sequence[Object]) -> list[Object]:
-    """These first, and no other address of their types."""
+    """Put these IPs first and drop other addresses of the same types."""
     chosen = [each for ip in ips for each in found if each["address"] == ip]
     if missing := set(ips) - {each["address"] for each in chosen}:
         text = "failed to get node address from cloud provider that matches ip"

@@ -1,4 +1,4 @@
-"""Initialises the Nodes of instances: nothing is scheduled to them before."""
+"""Initializes new Nodes from their instances. Pods are not scheduled to them before that."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from cluster.cloud.interface import CloudContext, CloudError, InstanceMetadata, 
 from cluster.controllers.framework import Controller, Result, Watch
 
 LOOK_AGAIN_S = 300.0
-"""At the addresses of an instance: upstream's --node-status-update-frequency."""
+"""How often to refresh addresses, like upstream's --node-status-update-frequency."""
 
 
 class CloudNodeController(Controller):
-    """Kubelets register with the taint `instances.UNINITIALIZED`; this takes it off."""
+    """Removes the taint `instances.UNINITIALIZED`, which kubelets register with."""
 
     name = "cloud-node"
     account = "node-controller"
@@ -43,14 +43,14 @@ class CloudNodeController(Controller):
         found = await self._ask(node)
         if found is None:
             return None
-        instances.addresses(node, found.addresses)  # before anything is written: it may refuse
+        instances.addresses(node, found.addresses)  # Validate before writing anything.
         stored = await self.client.update("nodes", instances.initialised(node, found))
         await self._write_addresses(key, stored, found)
         self.events.event(_reference(node), "Normal", "Synced", "Node synced successfully")
         return self._later(key)
 
     async def _ask(self, node: Object) -> InstanceMetadata | None:
-        """A cloud without instances has nothing to say, and keeps no node waiting."""
+        """Get a node's instance metadata. It is empty if the provider has no instances."""
         if self._instances is None:
             return InstanceMetadata("")
         found = await self._instances.metadata(node)
@@ -60,7 +60,7 @@ class CloudNodeController(Controller):
         return found
 
     async def _refresh(self, key: str, node: Object) -> Result:
-        """Instances get other addresses while they run."""
+        """Refresh a node's addresses, which can change while its instance runs."""
         left_s = self._due_s.get(key, 0.0) - self.clock.now()
         if left_s > 0:
             return Result(left_s)

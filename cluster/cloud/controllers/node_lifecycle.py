@@ -1,4 +1,4 @@
-"""Nodes whose instance is gone are deleted, and those whose instance is shut down are tainted."""
+"""Deletes Nodes whose instance is gone, and taints Nodes whose instance is shut down."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from cluster.machinery import meta
 from cluster.machinery.status import ApiError
 
 LOOK_AGAIN_S = 5.0
-"""At a node that is not ready: upstream's --node-monitor-period."""
+"""How often to check an unready node, like upstream's --node-monitor-period."""
 
 
 class CloudNodeLifecycleController(Controller):
-    """Asks the cloud only about nodes that are not ready."""
+    """Queries the cloud only for nodes that are not ready."""
 
     name = "cloud-node-lifecycle"
     account = "node-controller"
@@ -37,7 +37,7 @@ class CloudNodeLifecycleController(Controller):
                 await self._write_taints(node, instances.without_taint(node, instances.SHUTDOWN))
             return None
         left_s = self._asked_s.get(key, float("-inf")) + LOOK_AGAIN_S - self.clock.now()
-        if left_s > 0:  # its status changes often: the cloud is asked seldom
+        if left_s > 0:  # Status updates are frequent, so limit the calls to the cloud.
             return Result(left_s)
         self._asked_s[key] = self.clock.now()
         if not await self._instances.exists(node):

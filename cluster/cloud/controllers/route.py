@@ -1,4 +1,4 @@
-"""Routes of the cloud's network lead to the pods of each node."""
+"""Programs routes to each node's pod CIDRs in the cloud's network."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from cluster.machinery import meta
 log = logging.getLogger(__name__)
 
 ALL = "routes"
-"""The only key: routes are compared all together."""
+"""The only key, because all routes are reconciled together."""
 LOOK_AGAIN_S = 10.0
 """Upstream's --route-reconciliation-period."""
 
 
 class RouteController(Controller):
-    """`config["cluster_cidrs"]`: routes elsewhere are not ours to delete."""
+    """Reconciles routes. It never deletes routes outside `config["cluster_cidrs"]`."""
 
     name = "route"
     account = "route-controller"
@@ -40,7 +40,7 @@ class RouteController(Controller):
         nodes = self.informers.of("nodes").list()
         wanted = routes.wanted(nodes)
         left_s = self._due_s - self.clock.now()
-        if left_s > 0 and wanted == self._known:  # nodes change often: the cloud is asked seldom
+        if left_s > 0 and wanted == self._known:  # Nodes change often, so limit the cloud calls.
             return Result(left_s)
         present = await self._routes.list()
         for route in routes.superfluous(wanted, present, self._clusters):
@@ -51,7 +51,7 @@ class RouteController(Controller):
         return Result(LOOK_AGAIN_S)
 
     async def _remove(self, route: Route) -> None:
-        """One that stays is tried again the next time, and keeps no other from being made."""
+        """Delete a route. A failure is retried next time and does not block other routes."""
         try:
             await self._routes.delete(route)
         except CloudError as error:

@@ -1,4 +1,4 @@
-"""Which routes to a cluster's pods are missing, and which are too many. Pure."""
+"""Computes the missing and the surplus routes to a cluster's pods. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.meta import Object
 
 
 def wanted(nodes: Iterable[Object]) -> list[Route]:
-    """One for each range of a node's pods."""
+    """Return one route for each pod CIDR of each node."""
     return [
         Route(cidr, node["metadata"]["name"])
         for node in nodes
@@ -46,7 +46,7 @@ def _is_within(cidr: str, clusters: Sequence[str]) -> bool:
 
 
 def condition(created: bool) -> Object:
-    """Of a node, once its routes are there, or could not be made."""
+    """Return a node's NetworkUnavailable condition after an attempt to create its routes."""
     if created:
         reason, message = "RouteCreated", "RouteController created a route"
     else:

@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer get one from the cloud, and give it back."""
+"""Creates and deletes cloud load balancers for Services of type LoadBalancer."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LISTED_NODES = 20
 
 @dataclass
 class _Ensured:
-    """A load balancer as it was asked for last: for which Service, with which nodes behind it."""
+    """The last requested state of a load balancer: its Service and its backend nodes."""
 
     service: Object
     nodes: dict[str, str] = field(default_factory=dict)
@@ -31,8 +31,7 @@ class _Ensured:
 
 
 class ServiceLbController(Controller):
-    """Works with `context.cloud.load_balancers`. After a failure it waits for as long as upstream:
-    clouds count requests."""
+    """Reconciles load balancers. It uses upstream's back-off because clouds rate-limit calls."""
 
     name = "service"
     account = "service-controller"
@@ -51,7 +50,7 @@ class ServiceLbController(Controller):
         return [Watch("services"), Watch("nodes", lambda _node: ())]
 
     def _node_changed(self, _kind: str, old: Object | None, new: Object | None) -> None:
-        """Most changes of nodes are none for load balancers."""
+        """Enqueue all Services if a node change affects the set of backend nodes."""
         before, after = (services.behind([node] if node else []) for node in (old, new))
         if services.provider_ids(before) != services.provider_ids(after):
             for key in self._ensured:
@@ -90,7 +89,7 @@ class ServiceLbController(Controller):
 
     async def _ensure(self, key: str, service: Object, nodes: Sequence[Object]) -> None:
         self.events.event(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
-        if not services.has_finalizer(service):  # first: nothing is to be left in the cloud
+        if not services.has_finalizer(service):  # Add it first, so that no load balancer can leak.
             await self._patch(service, {"metadata": {"finalizers": [services.FINALIZER]}})
         if not nodes:
             self._tell_no_nodes(service)
@@ -116,14 +115,14 @@ class ServiceLbController(Controller):
                 raise
 
     async def _delete(self, service: Object) -> None:
-        """Also what is left of one that the cloud does not show any more."""
+        """Delete a load balancer, including leftovers of one that the cloud no longer lists."""
         if await self._balancers.get(service) is not None:
             self.events.event(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
         await self._balancers.ensure_deleted(service)
         self.events.event(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
     async def _delete_forgotten(self, service: Object) -> None:
-        """Of a Service that is gone: somebody took the finalizer off."""
+        """Delete the load balancer of a Service whose finalizer was removed by a user."""
         try:
             await self._delete(service)
         except Exception as error:
@@ -132,7 +131,7 @@ class ServiceLbController(Controller):
             raise
 
     async def _update(self, key: str, ensured: _Ensured, nodes: Sequence[Object]) -> None:
-        """Other nodes stand behind it. If the cloud cannot be told, it is ensured again."""
+        """Update the backend nodes. After a failure, the whole load balancer is ensured again."""
         service, ensured.nodes = ensured.service, services.provider_ids(nodes)
         try:
             await self._balancers.update(service, nodes)
@@ -170,7 +169,7 @@ class ServiceLbController(Controller):
             await self._patch(service, {"status": status}, kind="merge")
 
     async def _patch(self, service: Object, patch: Object, kind: str = "strategic") -> None:
-        """By its status, as upstream: the account may change nothing else."""
+        """Patch the status subresource, which is all that the account may change, as upstream."""
         metadata = service["metadata"]
         patch = {**patch, "metadata": {**patch.get("metadata", {}), "uid": metadata["uid"]}}
         name, namespace = metadata["name"], metadata["namespace"]
@@ -182,6 +181,6 @@ def _uid(service: Object) -> str:
 
 
 def _listed(names: dict[str, str]) -> str:
-    """Of a large cluster only some."""
+    """Format node names for a message, abbreviated in a large cluster."""
     more = len(names) - LISTED_NODES
     return ", ".join([*sorted(names)[:LISTED_NODES], *([f"<{more} more>"] if more > 0 else [])])

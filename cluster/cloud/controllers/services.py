@@ -1,4 +1,4 @@
-"""What a load balancer is to know of its Service and of the nodes behind it. Pure."""
+"""Derives a load balancer's inputs from its Service and the nodes. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _FALSE = ("0", "f", "F", "false", "False", "FALSE")
 
 
 def wants_load_balancer(service: Object) -> bool:
-    """One with a `loadBalancerClass` is left to whoever serves that class."""
+    """Whether a Service has the type LoadBalancer and no `loadBalancerClass`."""
     spec = service["spec"]
     return spec.get("type") == "LoadBalancer" and spec.get("loadBalancerClass") is None
 
@@ -29,14 +29,14 @@ def has_finalizer(service: Object) -> bool:
 
 
 def needs_load_balancer(service: Object) -> bool:
-    """Now: also one that is being deleted may still ask for it."""
+    """Whether a Service wants a load balancer and is not waiting for its cleanup."""
     return wants_load_balancer(service) and not (
         service["metadata"].get("deletionTimestamp") and has_finalizer(service)
     )
 
 
 def facts(service: Object) -> Object:
-    """All that a load balancer depends on: while they are the same there is nothing to do."""
+    """Return the fields that a load balancer depends on. Only their changes need an update."""
     metadata, spec = service["metadata"], service["spec"]
     found = {name: spec[name] for name in _FIELDS if spec.get(name)}
     return found | {"uid": metadata["uid"], "annotations": metadata.get("annotations") or {}}
@@ -46,7 +46,7 @@ _LEAVING = (TO_BE_DELETED, SHUTDOWN)
 
 
 def is_behind_load_balancers(node: Object) -> bool:
-    """Whether they send to it. It need not be ready: they find that out themselves."""
+    """Whether a node is a load balancer backend. Readiness is left to the health checks."""
     metadata, taints = node["metadata"], (node.get("spec") or {}).get("taints") or ()
     excluded = (metadata.get("labels") or {}).get(EXCLUDED)
     leaves = metadata.get("deletionTimestamp") or any(t["key"] in _LEAVING for t in taints)
@@ -54,10 +54,10 @@ def is_behind_load_balancers(node: Object) -> bool:
 
 
 def behind(nodes: Iterable[Object]) -> list[Object]:
-    """Those that load balancers send to, in an order that stays."""
+    """Return the backend nodes in a stable order."""
     return sorted(filter(is_behind_load_balancers, nodes), key=meta.name)
 
 
 def provider_ids(nodes: Iterable[Object]) -> dict[str, str]:
-    """By name: another set of them, or another id, is told to the load balancers."""
+    """Return the provider IDs by node name. Any change triggers a load balancer update."""
     return {n["metadata"]["name"]: (n.get("spec") or {}).get("providerID") or "" for n in nodes}

@@ -1,6 +1,6 @@
-"""One module for each cloud, with a function `provider(context) -> Provider`.
+"""The cloud providers. Each module has a function `provider(context) -> Provider`.
 
-It may also have `check(config)`, which raises ValueError for a `--cloud-config` that it cannot use.
+A module may also define `check(config)`, which raises ValueError for an invalid `--cloud-config`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ OWN = ("aws", "local", "ray")
 
 
 def find(name: str) -> Callable[[Context], Provider]:
-    """One of ours, or a module of your own by its full name. Raises ValueError."""
+    """Return a built-in provider, or your own by its full module name. Raises ValueError."""
     try:
         return cast(Callable[[Context], Provider], _module(name).provider)
     except AttributeError:
@@ -25,7 +25,7 @@ def find(name: str) -> Callable[[Context], Provider]:
 
 
 def check(name: str, config: Mapping[str, Any]) -> None:
-    """Raises ValueError."""
+    """Validate a provider's `--cloud-config`. Raises ValueError."""
     module = _module(name) if name else None
     if module is None or not hasattr(module, "check"):
         raise ValueError(f"the cloud provider {name or 'none'} has no settings")

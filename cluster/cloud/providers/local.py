@@ -1,6 +1,6 @@
-"""The machines that a cluster runs on, as they are: Services get addresses that every node answers.
+"""The local provider. LoadBalancer Services get addresses that every node serves.
 
-An address is taken by an IPAddress object, as those of Services are, so that nobody else gets it.
+Like a cluster IP, each address is reserved through an IPAddress object.
 """
 
 from __future__ import annotations
@@ -18,19 +18,18 @@ from cluster.machinery.status import ApiError
 ADDRESSES = "ipaddresses.networking.k8s.io"
 MANAGED_BY, MANAGER = "ipaddress.kubernetes.io/managed-by", "load-balancers.raykube.dev"
 SERVICE = "raykube.dev/service-uid"
-"""The label of an address that says whose it is."""
+"""The label of an IPAddress that identifies its Service."""
 
 
 def provider(context: Context) -> Provider:
-    """Without a pool, load balancers get free addresses of the Services' range."""
+    """Create the provider. Without a pool, it uses free addresses of the Service CIDR."""
     given, config = context.config["load_balancer_pool"], context.config
     pool, doorway = Pool(given or config["free_services"]), "" if given else config["doorway"]
     return Provider("local", load_balancers=Addresses(context.client, pool, doorway))
 
 
 class Addresses:
-    """A load balancer is an address of each IP family that its Service has, as far as the pool has
-    such: the proxies of the nodes do the rest."""
+    """Gives each load balancer one pool address per IP family. The nodes' proxies serve them."""
 
     def __init__(self, client: Client, pool: Pool, doorway: str = "") -> None:
         self._client, self._pool, self._doorway = client, pool, doorway
@@ -51,7 +50,7 @@ class Addresses:
         return self._ingress(kept)
 
     def _families(self, service: Object) -> list[str]:
-        """Those in which it gets an address, its first one first. Raises CloudError."""
+        """Return the Service's IP families that the pool has, primary first. Raises CloudError."""
         own = service["spec"].get("ipFamilies") or [IPV4]
         found = [family for family in own if self._pool.has(family)]
         if not found:
@@ -63,18 +62,18 @@ class Addresses:
         return found
 
     def _kept(self, held: Collection[str], family: str, wanted: str) -> str:
-        """The address that it may go on to have, or ""."""
+        """Return an already allocated address that is still valid, or ""."""
         usable = [each for each in held if each in self._pool and wanted in ("", each)]
         return ip_families.first(usable, family)
 
     def _ingress(self, addresses: Sequence[str]) -> Ingress:
-        """That of the machine first: most who ask are there."""
+        """Build the status. The address for clients on the host comes first, as most are there."""
         inner = ip_families.among(addresses, IPV4) if self._doorway else ()
         outer = [self._doorway + address.split(".", 2)[2] for address in inner]
         return [{"ip": each, "ipMode": "VIP"} for each in (*outer, *addresses)]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Every node answers, whichever there are."""
+        """Do nothing, because every node serves the address."""
 
     async def ensure_deleted(self, service: Object) -> None:
         for address in await self._held(service):
@@ -86,7 +85,7 @@ class Addresses:
         return [each["metadata"]["name"] for each in found]
 
     async def _take(self, service: Object, family: str, wanted: str) -> str:
-        """Raises CloudError if the pool has none left, or not the one that is `wanted`."""
+        """Allocate an address. Raises CloudError if none, or not the `wanted` one, is free."""
         found = (await self._client.list(ADDRESSES, metadata_only=True))["items"]
         taken = {each["metadata"]["name"] for each in found}
         try:

@@ -1,1 +1,1 @@
-"""Who may do what: certificates, tokens, service accounts and roles."""
+"""Controllers for certificates, tokens, service accounts and roles."""

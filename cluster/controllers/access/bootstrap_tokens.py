@@ -1,7 +1,7 @@
-"""Bootstrap tokens: signs cluster-info with them, and deletes expired ones.
+"""Signs cluster-info with bootstrap tokens, and deletes expired tokens.
 
-Who joins a cluster knows a token and an address. They read `cluster-info` without credentials, and
-believe it because the token has signed it.
+A joining node knows only a token and an address. It reads `cluster-info` without credentials and
+trusts it because of the token's signature.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ CONTENT, SIGNATURE = "kubeconfig", "jws-kubeconfig-"
 
 
 class BootstrapSigner(Controller):
-    """Keeps a signature of each token that may sign beside the kubeconfig of `cluster-info`."""
+    """Maintains a signature of the kubeconfig in `cluster-info` for each signing token."""
 
     name = "bootstrap-signer"
     account = "bootstrap-signer"
@@ -55,7 +55,7 @@ class BootstrapSigner(Controller):
 
 
 class TokenCleaner(Controller):
-    """Deletes tokens when their time is over."""
+    """Deletes expired bootstrap tokens."""
 
     name = "token-cleaner"
     account = "token-cleaner"
@@ -86,7 +86,7 @@ def data_of(secret: Object) -> dict[str, str]:
 
 
 def expires_s(token: dict[str, str]) -> float | None:
-    """None for a token that does not end; one whose end cannot be read has ended."""
+    """Return a token's expiry time, or None if it has none. An invalid time counts as expired."""
     text = token.get("expiration")
     if not text:
         return None
@@ -107,7 +107,7 @@ def may_sign(token: dict[str, str], now_s: float) -> bool:
 
 
 def signature(content: str, token_id: str, secret: str) -> str:
-    """A detached JWS (RFC 7515, appendix F) with HS256, without its payload."""
+    """Return a detached JWS (RFC 7515, appendix F) that is signed with HS256."""
     head = _encoded(json_codec.encode({"alg": "HS256", "kid": token_id}))
     signed = f"{head}.{_encoded(content.encode())}".encode()
     mac = hmac.new(secret.encode(), signed, hashlib.sha256).digest()

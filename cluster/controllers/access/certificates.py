@@ -1,4 +1,4 @@
-"""Certificate requests: nodes' own are approved, approved ones are signed, old ones cleaned up."""
+"""Approves nodes' CertificateSigningRequests, signs approved ones and deletes old ones."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ RECOGNISED = (
 
 
 class CertificateApprover(Controller):
-    """Approves kubelets' client certificates, where the requester may ask for them, and those of
-    their servers, where the names are the Node's own (upstream leaves that to the cloud)."""
+    """Approves kubelet certificates.
+
+    A client certificate is approved if the requester is authorized. A serving certificate is
+    approved if it contains only the Node's own names; upstream leaves that to the cloud provider.
+    """
 
     name = "certificatesigningrequest-approving"
     account = "certificate-controller"
@@ -37,7 +40,7 @@ class CertificateApprover(Controller):
         return [Watch(REQUESTS), Watch("nodes", self._of_node)]
 
     def _of_node(self, node: Object) -> Iterable[str]:
-        """A request may come before the node's addresses are in its status."""
+        """Yield a node's pending requests, which may arrive before its addresses are known."""
         user = f"{rules.NODE_PREFIX}{node['metadata']['name']}"
         for found in self.informers.of(REQUESTS).list():
             spec = found["spec"]
@@ -87,7 +90,7 @@ class CertificateApprover(Controller):
 
 
 class CertificateSigner(Controller):
-    """Config: `signing`, the files (certificate, key) of the cluster's authority."""
+    """Signs approved requests with the CA files (certificate, key) in `config["signing"]`."""
 
     name = "certificatesigningrequest-signing"
     account = "certificate-controller"
@@ -127,7 +130,7 @@ class CertificateSigner(Controller):
 
 
 class CertificateCleaner(Controller):
-    """Deletes requests an hour after their decision, and undecided ones after a day."""
+    """Deletes requests an hour after approval or denial, and pending requests after a day."""
 
     name = "certificatesigningrequest-cleaner"
     account = "certificate-controller"
@@ -151,7 +154,7 @@ class CertificateCleaner(Controller):
 
 
 def ends_s(request: Object) -> float:
-    """When a request may be deleted, in seconds of the epoch (pure)."""
+    """Return the Unix time at which a request may be deleted."""
     status = request.get("status") or {}
     made_s = meta.parse_time(request["metadata"]["creationTimestamp"])
     times = [

@@ -1,4 +1,4 @@
-"""ClusterRole aggregation: a role with an aggregationRule has the rules of those it selects."""
+"""Fills a ClusterRole that has an aggregationRule with the rules of the roles it selects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ROLES = "clusterroles.rbac.authorization.k8s.io"
 
 
 class ClusterRoleAggregation(Controller):
-    """A change of any role may concern every role that aggregates."""
+    """Reconciles every aggregating role when any ClusterRole changes."""
 
     name = "clusterrole-aggregation"
     account = "clusterrole-aggregation-controller"
@@ -36,7 +36,7 @@ class ClusterRoleAggregation(Controller):
 
 
 def aggregated(role: Object, roles: Iterable[Object]) -> list[Object]:
-    """The rules of all roles that are selected, by selector and name, each once (pure)."""
+    """Return the deduplicated rules of the selected roles, ordered by selector and name."""
     rules: list[Object] = []
     ordered = sorted(roles, key=lambda each: each["metadata"]["name"])
     for selector in role["aggregationRule"].get("clusterRoleSelectors") or ():

@@ -1,7 +1,7 @@
 """Invalidates unused legacy service account tokens, and deletes their Secrets later.
 
-Only those that were made by themselves (their account lists them) and that no pod mounts. The API
-server notes the day of a token's last use; it is known since when it does so.
+This applies only to auto-generated tokens (those that their account lists) that no pod mounts. The
+API server records the day of each token's last use, and the day on which tracking began.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ LOOK_S = 86400.0
 
 
 class LegacyTokenCleaner(Controller):
-    """Config: `legacy_token_period_s` (a year), upstream's clean-up period."""
+    """The clean-up period is `config["legacy_token_period_s"]`, one year by default."""
 
     name = "legacy-serviceaccount-token-cleaner"
     account = "legacy-service-account-token-cleaner"
@@ -41,7 +41,7 @@ class LegacyTokenCleaner(Controller):
         ]
 
     def _all(self, found: Object) -> Iterable[str]:
-        """What is tracked has become known."""
+        """Yield all token Secrets when the tracking ConfigMap changes."""
         if meta.key(found) == TRACKING:
             for secret in self.informers.of("secrets").list():
                 yield from _of_type(secret)
@@ -64,7 +64,7 @@ class LegacyTokenCleaner(Controller):
         return Result(LOOK_S)
 
     def _concerns(self, secret: Object) -> bool:
-        """Made by itself, and not mounted."""
+        """Whether the Secret is auto-generated and no pod mounts it."""
         namespace, name = meta.namespace(secret), secret["metadata"]["name"]
         account = (secret["metadata"].get("annotations") or {}).get(ACCOUNT, "")
         found = self.informers.of("serviceaccounts").get(f"{namespace}/{account}") or {}
@@ -78,7 +78,7 @@ class LegacyTokenCleaner(Controller):
         )
 
     def _unused(self, secret: Object, now_s: float) -> bool:
-        """For a whole period, all of which has been watched."""
+        """Whether the token has been unused for a whole period since tracking began."""
         tracking = self.informers.of("configmaps").get(TRACKING) or {}
         times = [
             _day_s((tracking.get("data") or {}).get("since")),

@@ -1,4 +1,4 @@
-"""Root CA publisher: the ConfigMap kube-root-ca.crt in every active namespace."""
+"""Publishes the ConfigMap kube-root-ca.crt in every active namespace."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DESCRIPTION = (
 
 
 class RootCaPublisher(Controller):
-    """`config["root_ca"]` is the bundle, as PEM text."""
+    """Publishes the PEM bundle in `config["root_ca"]`."""
 
     name = "root-ca-certificate-publisher"
     account = "root-ca-cert-publisher"

@@ -1,6 +1,6 @@
-"""Fills Secrets of type service-account-token with their account's token.
+"""Fills Secrets of type service-account-token with a token for their account.
 
-It holds as long as the secret and the account do, so it is made only for who asks for one.
+Such a token is valid as long as the Secret and the account exist, so it is created only on request.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ NAME, UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account
 
 
 class ServiceAccountTokens(Controller):
-    """Config: `service_account_key` (a file) signs; `root_ca` goes beside the token."""
+    """Signs with the key file `config["service_account_key"]` and adds `root_ca` to the Secret."""
 
     name = "serviceaccount-token"
-    account = ""  # as upstream: with the rights of the manager itself
+    account = ""  # As upstream, it uses the manager's own credentials.
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -72,7 +72,7 @@ class ServiceAccountTokens(Controller):
                 raise
 
     def _filled(self, secret: Object, account: Object) -> Object:
-        """Add what is missing."""
+        """Return a copy of the Secret with the missing keys added."""
         new = copy.deepcopy(secret)
         new["metadata"]["annotations"][UID] = account["metadata"]["uid"]
         data = new["data"] = dict(secret.get("data") or {})
@@ -85,7 +85,7 @@ class ServiceAccountTokens(Controller):
 
 
 def claims(secret: Object, account: Object) -> dict[str, str]:
-    """Of a token that a secret holds (pure)."""
+    """Return the JWT claims of the token in a Secret."""
     namespace, name = meta.namespace(secret), meta.name(account)
     return {
         "iss": ISSUER,

@@ -1,4 +1,4 @@
-"""ServiceAccount: a `default` one in every active namespace."""
+"""Creates the `default` ServiceAccount in every active namespace."""
 
 from __future__ import annotations
 

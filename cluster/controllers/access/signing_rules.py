@@ -1,4 +1,4 @@
-"""What each of Kubernetes's own signers signs, and who a request speaks for (pure)."""
+"""The rules of the built-in Kubernetes signers, and the identity behind a request. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ALWAYS = frozenset({"digital signature", "key encipherment"})
 
 
 def request_of(obj: Object) -> x509.CertificateSigningRequest:
-    """Raises ValueError if it is not one, or is not signed by its own key."""
+    """Parse the request. Raises ValueError if it is malformed or has an invalid signature."""
     request = x509.load_pem_x509_csr(base64.b64decode(obj["spec"]["request"]))
     if not request.is_signature_valid:
         raise ValueError("the request is not signed by its own key")
@@ -27,13 +27,13 @@ def request_of(obj: Object) -> x509.CertificateSigningRequest:
 
 
 def common_name(request: x509.CertificateSigningRequest) -> str:
-    """ "" unless there is exactly one."""
+    """Return the common name, or "" unless there is exactly one."""
     found = request.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(found[0].value) if len(found) == 1 else ""
 
 
 def problem(obj: Object) -> str:
-    """Why the signer that the request names does not sign it; "" if it does."""
+    """Return why the requested signer refuses this request, or "" if it would sign."""
     spec = obj["spec"]
     signer, usages = spec["signerName"], frozenset(spec.get("usages") or ())
     try:
@@ -68,7 +68,7 @@ def _node(request: x509.CertificateSigningRequest) -> str:
 
 
 def names(request: x509.CertificateSigningRequest) -> x509.SubjectAlternativeName | None:
-    """The subject alternative names that are asked for."""
+    """Return the requested subject alternative names."""
     try:
         found = request.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
@@ -90,18 +90,18 @@ def _server_names(request: x509.CertificateSigningRequest) -> str:
 
 
 def is_node_client(obj: Object) -> bool:
-    """Whether it asks for a kubelet's client certificate, and for nothing beyond."""
+    """Whether this is a valid request for a kubelet client certificate."""
     return obj["spec"]["signerName"] == KUBELET_CLIENT and not problem(obj)
 
 
 def node_of(obj: Object) -> str:
-    """The node that asks; "" for another user."""
+    """Return the name of the requesting node, or "" if the requester is not a node."""
     user = str(obj["spec"].get("username") or "")
     return user.removeprefix(NODE_PREFIX) if user.startswith(NODE_PREFIX) else ""
 
 
 def is_node_server(obj: Object, node: Object) -> bool:
-    """Whether a node asks for a server's certificate in the names that it has, and no others."""
+    """Whether a node requests a serving certificate for only its own names and addresses."""
     if obj["spec"]["signerName"] != KUBELET_SERVING or problem(obj):
         return False
     addresses = (node.get("status") or {}).get("addresses") or ()
@@ -111,6 +111,6 @@ def is_node_server(obj: Object, node: Object) -> bool:
 
 
 def decided(obj: Object, type_: str) -> bool:
-    """Whether it has this condition."""
+    """Whether the request has a condition of this type."""
     conditions = (obj.get("status") or {}).get("conditions") or ()
     return any(condition.get("type") == type_ for condition in conditions)

@@ -1,1 +1,1 @@
-"""HorizontalPodAutoscalers: the metrics they go by, and what they decide."""
+"""The HorizontalPodAutoscaler controller, its metrics client and its scaling algorithm."""

@@ -1,6 +1,7 @@
-"""How many replicas the metrics call for, and how fast to scale. Pure.
+"""Computes the desired replica count from metrics, and limits the scaling rate. Pure.
 
-As upstream's replica calculator and scaling rules of autoscaling/v2. Amounts are in thousandths.
+This follows upstream's replica calculator and the scaling rules of autoscaling/v2. Amounts are in
+milli-units.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ DOWN_POLICIES = ({"type": "Percent", "value": 100, "periodSeconds": 15},)
 
 @dataclass(frozen=True)
 class Tolerance:
-    """How far usage may be from the target, as a part of it, without a change."""
+    """The fraction by which usage may deviate from the target without scaling."""
 
     up: float = 0.1
     down: float = 0.1
@@ -50,7 +51,7 @@ def tolerance_of(spec: Object) -> Tolerance:
 
 @dataclass
 class Groups:
-    """Pods by what their metrics are worth; pods that go or failed are in none."""
+    """Pod names grouped by the state of their metrics. Deleted and failed pods are excluded."""
 
     ready: set[str] = field(default_factory=set)
     unready: set[str] = field(default_factory=set)
@@ -60,7 +61,7 @@ class Groups:
 def group(
     every: Iterable[Object], samples: Mapping[str, Sample], resource: str, now_s: float
 ) -> Groups:
-    """As upstream's groupPods."""
+    """Group pods like upstream's groupPods."""
     found = Groups()
     for pod in every:
         name = pod["metadata"]["name"]
@@ -78,7 +79,7 @@ def group(
 
 
 def _is_starting(pod: Object, sample: Sample, now_s: float) -> bool:
-    """CPU that a pod burns before it is ready says nothing about its load."""
+    """Whether to ignore a pod's CPU sample because it reflects startup instead of load."""
     condition, start = meta.condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
     if condition is None or not start:
         return True
@@ -99,11 +100,11 @@ def by_target(
     missing_percent: int,
     tolerance: Tolerance = TOLERANCE,
 ) -> tuple[int, int]:
-    """(replicas, usage): usage is the sum of samples over the sum of weights, in whole percent.
+    """Return (replicas, usage). Usage is the sum of samples as a percentage of the weights.
 
-    For a utilisation the weights are the pods' requests; for an average value they are 100 each,
-    so that usage is the mean. Pods without samples are taken to be against the change: idle
-    when it is up, at `missing_percent` of their weight when it is down.
+    For a utilization target, the weights are the pods' requests. For an average value they are 100
+    each, so that usage is the mean. Pods without samples dampen the change: they count as idle when
+    scaling up, and as using `missing_percent` of their weight when scaling down.
     """
     used = {name: samples[name].milli for name in groups.ready}
     if not used:
@@ -136,7 +137,7 @@ def _usage(used: Mapping[str, int], weights: Mapping[str, int]) -> int:
 def by_value(
     current: int, ready: int, value: int, target: int, tolerance: Tolerance = TOLERANCE
 ) -> int:
-    """Of one number for all pods: in proportion to the ready ones."""
+    """Return the replicas for a Value target, in proportion to the ready pods."""
     ratio = value / target
     return current if tolerance.holds(ratio) else math.ceil(ratio * ready)
 
@@ -144,14 +145,14 @@ def by_value(
 def by_average_value(
     current: int, value: int, target: int, tolerance: Tolerance = TOLERANCE
 ) -> int:
-    """Of one number that the pods share."""
+    """Return the replicas for an AverageValue target on a single metric value."""
     ratio = value / (target * current) if current else math.inf
     return current if tolerance.holds(ratio) else math.ceil(value / target)
 
 
 @dataclass
 class Memory:
-    """Of one autoscaler: (time, replicas) recommended, and (time, change) carried out."""
+    """An autoscaler's history: (time, replicas) of recommendations, (time, change) of scalings."""
 
     recommended: list[tuple[float, int]] = field(default_factory=list)
     changes: list[tuple[float, int]] = field(default_factory=list)
@@ -163,7 +164,7 @@ class Memory:
 
 @dataclass(frozen=True)
 class Limited:
-    """Replicas after all limits, and the reason (of condition ScalingLimited) if one held."""
+    """The replicas after all limits, and the ScalingLimited reason if a limit applied."""
 
     replicas: int
     reason: str = ""
@@ -171,7 +172,7 @@ class Limited:
 
 
 def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float) -> Limited:
-    """Stabilise over the windows, then keep to the policies and to minReplicas, maxReplicas."""
+    """Apply the stabilization windows, the scaling policies, minReplicas and maxReplicas."""
     behaviour = spec.get("behavior") or {}
     stable = _stabilize(behaviour, current, wanted, memory, now_s)
     low, high = int(spec.get("minReplicas", 1)), int(spec["maxReplicas"])
@@ -196,7 +197,7 @@ def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float)
 
 
 def _stabilize(behaviour: Object, current: int, wanted: int, memory: Memory, now_s: float) -> int:
-    """Up no further than the least, down no further than the most of the window's advice."""
+    """Scale up to at most the window's lowest recommendation, and down to at least its highest."""
     windows = {
         name: float((behaviour.get(name) or {}).get("stabilizationWindowSeconds", default))
         for name, default in STABILIZATION_S.items()
@@ -220,7 +221,7 @@ def _bound(
     memory: Memory,
     now_s: float,
 ) -> int:
-    """How far the policies allow to go; the one that allows most, unless selectPolicy is Min."""
+    """Return the bound of the most permissive policy, or the strictest with selectPolicy Min."""
     select = rules.get("selectPolicy") or "Max"
     if select == "Disabled":
         return current

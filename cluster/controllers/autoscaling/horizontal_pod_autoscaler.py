@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscaler: replicas follow metrics, through the scale subresource of the target."""
+"""The HorizontalPodAutoscaler controller. It sets replicas through the scale subresource."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 @dataclass(frozen=True)
 class Target:
-    """What is scaled: its resource, its Scale, and the pods it has."""
+    """The scale target: its resource, its Scale object and its pods."""
 
     resource: Resource
     scale: Object
@@ -42,7 +42,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Advice:
-    """Of one metric: replicas, its name for messages, and its entry of `currentMetrics`."""
+    """One metric's recommendation: replicas, a name for messages and a `currentMetrics` entry."""
 
     replicas: int
     name: str
@@ -50,7 +50,7 @@ class Advice:
 
 
 class HorizontalPodAutoscalerController(Controller):
-    """`config["metrics"]` stands in for the metrics APIs."""
+    """Scales targets by their metrics. `config["metrics"]` replaces the metrics APIs in tests."""
 
     name = "horizontal-pod-autoscaler"
     account = "horizontal-pod-autoscaler"
@@ -87,8 +87,7 @@ class HorizontalPodAutoscalerController(Controller):
         return Result(self._period_s)
 
     def _too_early_s(self, key: str, scaler: Object) -> float:
-        """Our own status, which metrics change, must not make us look again before the period
-        is over; a new spec may."""
+        """Return the time until the next sync. Only a spec change triggers an earlier one."""
         generation, now_s = int(scaler["metadata"].get("generation") or 0), self.clock.now()
         before, at_s = self._looked.get(key, (-1, 0.0))
         if generation == before and now_s < at_s + self._period_s:
@@ -189,8 +188,10 @@ class HorizontalPodAutoscalerController(Controller):
         return Target(resource, scale, text, mine, decision.tolerance_of(scaler["spec"]))
 
     async def _advise(self, scaler: Object, target: Target, now_s: float) -> Advice | None:
-        """The largest of all metrics' advice; None (and a condition) if it cannot be trusted:
-        while some metric is missing the others may only scale up."""
+        """Return the highest recommendation of all metrics, or set a condition and return None.
+
+        While any metric is unavailable, the others may only scale up.
+        """
         found: list[Advice] = []
         failed: tuple[str, str] | None = None
         for metric in scaler["spec"].get("metrics") or ():
@@ -271,7 +272,7 @@ class HorizontalPodAutoscalerController(Controller):
         )
 
     async def _one_value(self, namespace: str, metric: Object, target: Target) -> Advice:
-        """Object and External metrics: one number for all pods."""
+        """Evaluate an Object or External metric, which has a single value for all pods."""
         kind = metric["type"]
         field = kind.lower()
         source = metric[field]
@@ -304,7 +305,7 @@ class HorizontalPodAutoscalerController(Controller):
 
 
 def _request(pod: Object, resource: str, container: str) -> int:
-    """What the pod (or one container) asks for, in thousandths; ValueError if it says nothing."""
+    """Return a pod's or container's request in milli-units. Raises ValueError if it has none."""
     total = 0
     spec = pod["spec"]
     restartable = [

@@ -1,6 +1,4 @@
-"""The metrics that autoscaling goes by, from the metrics APIs (metrics.k8s.io and its custom and
-external brothers). All amounts are in thousandths.
-"""
+"""A client for the resource, custom and external metrics APIs. Amounts are in milli-units."""
 
 from __future__ import annotations
 
@@ -18,12 +16,12 @@ WINDOW_S = 60.0
 
 
 class MetricsError(Exception):
-    """No metric can be had; the text is for the status of the autoscaler."""
+    """A metric is unavailable. The message goes into the autoscaler's status."""
 
 
 @dataclass(frozen=True)
 class Sample:
-    """An amount (in thousandths) that was measured over `window_s` before `at_s`."""
+    """A value in milli-units, measured over the `window_s` seconds before `at_s`."""
 
     milli: int
     at_s: float = 0.0
@@ -31,29 +29,29 @@ class Sample:
 
 
 class Metrics(Protocol):
-    """Where the numbers come from; each raises MetricsError."""
+    """A source of metrics. All methods raise MetricsError."""
 
     async def resource(
         self, namespace: str, selector: str, resource: str, container: str
     ) -> Mapping[str, Sample]:
-        """By name of pod; of one container where that is named."""
+        """Return resource usage by pod name, for one container if it is named."""
         ...
 
     async def pods(self, namespace: str, selector: str, metric: Object) -> Mapping[str, Sample]:
-        """A custom metric by name of pod."""
+        """Return a custom metric by pod name."""
         ...
 
     async def described(self, namespace: str, plural: str, name: str, metric: Object) -> int:
-        """A custom metric of one object."""
+        """Return a custom metric of one object."""
         ...
 
     async def external(self, namespace: str, metric: Object) -> int:
-        """The sum of an external metric's values."""
+        """Return the sum of an external metric's values."""
         ...
 
 
 class MetricsClient:
-    """The APIs as the server aggregates them."""
+    """Reads the metrics APIs through the API server's aggregation layer."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -113,7 +111,7 @@ class MetricsClient:
         answer = await self._client.raw("GET", target)
         if answer.status != 200:
             where = target.partition("?")[0]
-            text = f"the server answered {answer.status} to a request for metrics ({where})"
+            text = f"the server returned {answer.status} to a request for metrics ({where})"
             raise MetricsError(text)
         return json_codec.decode(answer.body)
 
@@ -129,7 +127,7 @@ def _time(item: Object) -> float:
 
 
 def _window(item: Object) -> float:
-    """A Go duration of seconds and fractions ("30s", "1m0s")."""
+    """Parse a sample's window, a Go duration such as "30s" or "1m0s"."""
     minutes, _, seconds = str(item.get("window") or "").rpartition("m")
     try:
         return float(minutes or 0) * 60 + float(seconds.rstrip("s") or 0) or WINDOW_S

@@ -1,1 +1,1 @@
-"""Deletes what has lost its owner, its namespace or its use."""
+"""Controllers that delete orphaned objects, namespace contents, and finished pods and Jobs."""

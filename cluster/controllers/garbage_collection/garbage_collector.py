@@ -1,8 +1,10 @@
-"""Garbage collector: deletes objects whose owners are gone, as the deletion of the owner asks.
+"""The garbage collector. It deletes dependents according to their owner's propagation policy.
 
-Background: dependents of an owner that is gone are deleted. Foreground: an owner waits for its
-blocking dependents. Orphan: owner references are taken out before the owner goes. The graph says
-where to look: owners are asked for live, and an object is deleted only in the version judged.
+Background: dependents are deleted after the owner. Foreground: the owner waits for its blocking
+dependents. Orphan: owner references are removed before the owner is deleted.
+
+The graph only finds candidates. Owners are checked with the API server, and an object is deleted
+only in the version that was examined.
 """
 
 from __future__ import annotations
@@ -30,17 +32,17 @@ from cluster.machinery.status import ApiError
 
 IGNORED = {"events", "events.events.k8s.io"}
 GONE_MAX = 4096
-"""How many deleted owners to remember. A uid never comes back, so none is looked up twice."""
+"""How many deleted owners to cache. UIDs are never reused, so one lookup is enough."""
 MIN_DISCOVERY_S = 1.0
 
 
 class UnknownKind(ClientError):
-    """Of an owner: served since a moment ago, or not any more. Nothing is decided meanwhile."""
+    """An owner's kind is not in discovery, because it is new or was removed. Retry later."""
 
 
 @dataclass
 class Owners:
-    """The owner references of an object by what became of the owners."""
+    """An object's owner references, grouped by the state of the owners."""
 
     solid: list[Object] = field(default_factory=list)
     dangling: list[Object] = field(default_factory=list)
@@ -48,7 +50,7 @@ class Owners:
 
 
 class GarbageCollector(Controller):
-    """Keys are uids."""
+    """The garbage collector. Its keys are UIDs."""
 
     name = "garbage-collector"
     account = "generic-garbage-collector"
@@ -61,7 +63,7 @@ class GarbageCollector(Controller):
         self._graph = OwnershipGraph()
         self._kinds: dict[tuple[str, str], Resource] = {}
         self._followed: dict[str, Informer] = {}
-        self._own: list[Informer] = []  # in order: simulations are repeated
+        self._own: list[Informer] = []  # A list keeps simulations deterministic.
         self._gone: OrderedDict[tuple[str, str, str, str], None] = OrderedDict()
         self._unknown = asyncio.Event()
         self._ready = False
@@ -71,7 +73,7 @@ class GarbageCollector(Controller):
         return []
 
     async def background(self) -> None:
-        """Follow whatever is served, now and later; nothing is judged before all is listed."""
+        """Watch all served resources, including new ones. Collection waits for the first sync."""
         try:
             while True:
                 try:
@@ -86,7 +88,7 @@ class GarbageCollector(Controller):
                 await informer.stop()
 
     async def _until_news(self) -> None:
-        """Until it is time to look for new kinds, soon if an owner of one has been met."""
+        """Wait until the next discovery, which is sooner after an unknown owner kind was seen."""
         await self.clock.sleep(MIN_DISCOVERY_S)
         with contextlib.suppress(TimeoutError):
             async with timeout(self.clock, self.discovery_s):
@@ -94,7 +96,7 @@ class GarbageCollector(Controller):
         self._unknown.clear()
 
     async def _follow(self) -> None:
-        """Of versions whose server does not answer what is known stays, and nothing is new."""
+        """Update the watches from discovery. Unavailable group versions keep their old entries."""
         served = await discovery.served(self.client)
         kept = {k: r for k, r in self._kinds.items() if r.api_version in served.failed}
         self._kinds = kept | {(r.api_version, r.kind): r for r in served.resources}
@@ -110,7 +112,7 @@ class GarbageCollector(Controller):
         self._begin()
 
     def _informer(self, resource: Resource) -> Informer:
-        """That of other controllers, or one of our own, for which metadata is enough."""
+        """Return a shared informer if there is one, or else start a metadata-only informer."""
         if shared := self.informers.existing(resource):
             return shared
         informer = Informer(self.client, resource, metadata_only=True)
@@ -119,9 +121,11 @@ class GarbageCollector(Controller):
         return informer
 
     async def _synced(self) -> None:
-        """A kind that cannot be listed (its conversion webhook is down, say) does not hold up the
-        deletion of what has lost its owners, for those are asked for live. Owners that wait for
-        their dependents do wait: some may be of that kind.
+        """Wait for the informers to sync, with a timeout.
+
+        A kind that cannot be listed, for example because its conversion webhook is down, does not
+        block the deletion of orphans, whose owners are checked with the API server. Owners that
+        wait for their dependents do stay blocked, because some dependents may be of that kind.
         """
         self._complete = False
         with contextlib.suppress(TimeoutError):
@@ -138,7 +142,7 @@ class GarbageCollector(Controller):
             self._graph.remove(obj["metadata"]["uid"])
 
     def _begin(self) -> None:
-        """Before everything was listed, every owner not yet listed looked like a lost one."""
+        """Start collecting. Before the first sync, every unlisted owner would look deleted."""
         if self._ready:
             return
         self._ready = True
@@ -179,7 +183,7 @@ class GarbageCollector(Controller):
         await self._drop_finalizer(owner, ORPHAN)
 
     async def _finish_foreground(self, owner: Node) -> None:
-        """Let it go once nothing blocks it; else see that what blocks it is deleted."""
+        """Remove the foreground finalizer if nothing blocks it, or enqueue the blockers."""
         blocking = [n for n in self._graph.dependents(owner.uid) if n.blocks(owner.uid)]
         if not blocking:
             await self._drop_finalizer(owner, FOREGROUND)
@@ -188,7 +192,7 @@ class GarbageCollector(Controller):
                 self.queue.add(dependent.uid)
 
     async def _judge(self, node: Node) -> None:
-        """By the version that the graph knows; where there is a newer one by now, by that."""
+        """Collect an object if needed, using the graph's version or else the latest one."""
         if await self._judged(node):
             return
         latest = await self._live(node)
@@ -198,7 +202,7 @@ class GarbageCollector(Controller):
             self.queue.add_rate_limited(node.uid)
 
     async def _judged(self, node: Node) -> bool:
-        """False if this version is not the latest any more: nothing was deleted."""
+        """Examine one version of an object. Return False, deleting nothing, if it is stale."""
         if not node.owners or node.deleting:
             return True
         owners = await self._classify(node)
@@ -222,7 +226,7 @@ class GarbageCollector(Controller):
         return owners
 
     async def _owner(self, node: Node, reference: Object) -> Node | None:
-        """The owner as the server has it; None if it, or the object of that uid, is gone."""
+        """Get an owner from the API server, or None if no object with that UID exists."""
         resource = self._kinds.get((reference["apiVersion"], reference["kind"])) or for_kind(
             reference["apiVersion"], reference["kind"]
         )
@@ -245,7 +249,7 @@ class GarbageCollector(Controller):
         return None
 
     async def _live(self, node: Node) -> Object | None:
-        """The object of that name if it still has this uid."""
+        """Get the object from the API server, or None if its UID has changed or it is gone."""
         try:
             found = await self.client.get(node.resource, node.name, node.namespace)
         except ApiError as error:
@@ -255,8 +259,10 @@ class GarbageCollector(Controller):
         return found if found["metadata"]["uid"] == node.uid else None
 
     async def _delete(self, node: Node, owners: Owners) -> bool:
-        """As its own finalizers ask; in the foreground when an owner waits for its subtree. False
-        if the object is another one, or in another version, by now."""
+        """Delete an object. Return False if its UID or resource version has changed.
+
+        Its own finalizers select the propagation policy, unless an owner waits for its subtree.
+        """
         dependents = self._graph.dependents(node.uid)
         if owners.waiting and dependents:
             await self._break_cycles(node, dependents)
@@ -281,7 +287,7 @@ class GarbageCollector(Controller):
         return True
 
     async def _break_cycles(self, node: Node, dependents: Sequence[Node]) -> None:
-        """A dependent that itself waits for this object would never be done: unblock it."""
+        """Unblock a dependent that itself waits for this object, which would be a deadlock."""
         for dependent in dependents:
             if dependent.deletes_dependents:
                 references = [{**r, "blockOwnerDeletion": False} for r in node.owners]
@@ -311,7 +317,7 @@ class GarbageCollector(Controller):
             await self._patch(node, {"finalizers": kept, "resourceVersion": version})
 
     async def _patch(self, node: Node, metadata: Object) -> None:
-        """A conflict is raised, and the object is looked at again."""
+        """Patch the metadata. A conflict is raised so that the object is reconciled again."""
         try:
             await self.client.patch(
                 node.resource, node.name, {"metadata": metadata}, node.namespace

@@ -1,4 +1,4 @@
-"""Namespace: deletes everything in a namespace that is being deleted, then lets it go."""
+"""The namespace controller. It empties a terminating namespace and then finalizes it."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ from cluster.machinery.status import ApiError
 FINALIZER = "kubernetes"
 PARALLEL = 16
 AGAIN_S, AGAIN_EACH_S, FAILED_S = 0.2, 0.0002, 2.0
-"""Until the next look, and more for each object that remains: a look costs a list of them. What
-has failed is tried again less often."""
+"""The delay before the next pass, the extra delay per remaining object (each pass lists them), and
+the longer delay after a failure.
+"""
 
 
 @dataclass
 class Progress:
-    """What one pass over the content found; messages by kind of failure."""
+    """The result of one pass over a namespace's contents, including failures."""
 
     remaining: dict[str, int] = field(default_factory=dict)
     finalizers: dict[str, int] = field(default_factory=dict)
@@ -62,8 +63,11 @@ class NamespaceController(Controller):
         return None
 
     async def _empty(self, namespace: str) -> Progress:
-        """Pods go first, and nothing else before they are gone (OrderedNamespaceDeletion): what
-        runs must not lose the policies and secrets that it runs under."""
+        """Delete the contents, starting with the pods (OrderedNamespaceDeletion).
+
+        Nothing else is deleted until the pods are gone, so running pods keep their policies and
+        Secrets.
+        """
         progress = Progress()
         await self._empty_of(find("pods"), namespace, progress)
         if not progress.done:
@@ -82,7 +86,7 @@ class NamespaceController(Controller):
     async def _tolerantly_empty(
         self, resource: Resource, namespace: str, progress: Progress
     ) -> None:
-        """What one server refuses does not hold up what others serve."""
+        """Delete one resource's objects, and record a failure instead of blocking the others."""
         try:
             await self._empty_of(resource, namespace, progress)
         except ApiError as error:
@@ -102,7 +106,7 @@ class NamespaceController(Controller):
     async def _delete(
         self, resource: Resource, namespace: str, items: Sequence[Object], progress: Progress
     ) -> None:
-        """All in one request, where the resource can."""
+        """Delete objects, in a single request if the resource supports deletecollection."""
         if "deletecollection" in resource.verbs:
             try:
                 await self.client.delete_collection(resource, namespace, propagation="Background")
@@ -165,7 +169,7 @@ def _keys_of_ending(namespace: Object) -> Iterable[str]:
 
 
 def conditions(progress: Progress) -> list[Object]:
-    """Upstream's conditions of a namespace being deleted. Pure."""
+    """Return upstream's conditions for a terminating namespace."""
     remaining = ", ".join(
         f"{name} has {count} resource instances"
         for name, count in sorted(progress.remaining.items())

@@ -1,4 +1,4 @@
-"""Who owns whom, over all resources, from their metadata. Pure."""
+"""The ownership graph of all objects, built from their metadata. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ORPHAN = "orphan"
 
 @dataclass(frozen=True)
 class Node:
-    """One object: where it is, its owner references and how it is being deleted."""
+    """One object: its identity, owner references and deletion state."""
 
     uid: str
     resource: Resource
@@ -24,7 +24,7 @@ class Node:
     finalizers: frozenset[str]
     deleting: bool
     version: str = ""
-    """The resource version that this is about."""
+    """The resource version that this node describes."""
 
     @classmethod
     def of(cls, resource: Resource, obj: Object) -> Node:
@@ -42,7 +42,7 @@ class Node:
 
     @property
     def deletes_dependents(self) -> bool:
-        """It waits in foreground deletion until those that block it are gone."""
+        """Whether it is in foreground deletion and waits for its blocking dependents."""
         return self.deleting and FOREGROUND in self.finalizers
 
     @property
@@ -53,12 +53,12 @@ class Node:
         return {reference["uid"] for reference in self.owners}
 
     def blocks(self, owner_uid: str) -> bool:
-        """Whether the owner's foreground deletion has to wait for this object."""
+        """Whether the owner's foreground deletion must wait for this object."""
         return any(r["uid"] == owner_uid and r.get("blockOwnerDeletion") for r in self.owners)
 
 
 class OwnershipGraph:
-    """Objects by uid, and the dependents of each owner, whether or not the owner is known."""
+    """Objects by UID, and the dependents of each owner, including owners that are not known."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, Node] = {}
@@ -75,7 +75,7 @@ class OwnershipGraph:
         return [node for node in found if node is not None]
 
     def put(self, node: Node) -> set[str]:
-        """Add or replace; the uids of objects to look at because of it."""
+        """Add or replace a node. Return the UIDs of the objects to reconcile as a result."""
         old = self._nodes.get(node.uid)
         self._link(node.uid, old.owner_uids() if old else set(), node.owner_uids())
         self._nodes[node.uid] = node
@@ -90,7 +90,7 @@ class OwnershipGraph:
         return touched
 
     def remove(self, uid: str) -> set[str]:
-        """Forget an object that is gone; the uids of its dependents and waiting owners."""
+        """Remove a deleted object. Return the UIDs of its dependents and its waiting owners."""
         old = self._nodes.pop(uid, None)
         owners = old.owner_uids() if old else set()
         self._link(uid, owners, set())

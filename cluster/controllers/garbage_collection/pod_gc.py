@@ -1,4 +1,4 @@
-"""Pod garbage collector: force-deletes pods that no kubelet will ever finish."""
+"""The pod garbage collector. It force-deletes pods that no kubelet will clean up."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 COLLECT_EVERY_S = 20.0
-_FINISHED = "finished pods"  # no pod has this key
+_FINISHED = "finished pods"  # No pod has this key.
 
 
 class PodGarbageCollector(Controller):
@@ -42,7 +42,7 @@ class PodGarbageCollector(Controller):
         return [*finished, *self._keys_of_lost(pod)]
 
     def _keys_of_lost(self, pod: Object) -> Iterable[str]:
-        """One that stays on a node that is there is not looked at until either changes."""
+        """Yield a pod's key only if it is terminating or its node is missing."""
         name = pods.node_name(pod)
         well = self.informers.of("nodes").get(name) is not None if name else True
         return () if well and not pods.is_deleting(pod) else [meta.key(pod)]
@@ -89,7 +89,7 @@ class PodGarbageCollector(Controller):
         return None
 
     async def _delete(self, pod: Object, why: str) -> None:
-        """Without a grace period: no kubelet is left to end it gracefully."""
+        """Delete a pod without a grace period, because no kubelet is left to stop it."""
         try:
             if why and not pods.is_terminated(pod):
                 await mark_disrupted(self.context, pod, "DeletionByPodGC", why)
@@ -100,7 +100,7 @@ class PodGarbageCollector(Controller):
 
 
 def surplus(finished: Iterable[Object], kept: int) -> list[Object]:
-    """Evicted pods first, then the oldest."""
+    """Return the finished pods above the threshold: evicted pods first, then the oldest."""
 
     def order(pod: Object) -> tuple[bool, str]:
         evicted = (pod.get("status") or {}).get("reason") == "Evicted"

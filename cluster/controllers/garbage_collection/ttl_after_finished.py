@@ -1,4 +1,4 @@
-"""TTL after finished: Jobs are deleted some time after their end (spec.ttlSecondsAfterFinished)."""
+"""Deletes finished Jobs after `spec.ttlSecondsAfterFinished`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class TtlAfterFinishedController(Controller):
         return None
 
     async def _delete(self, job: Object) -> None:
-        """The TTL may have been raised meanwhile, so the job is asked for once more."""
+        """Delete a Job after reading it again, because its TTL may have been extended."""
         metadata = job["metadata"]
         name, namespace = metadata["name"], metadata["namespace"]
         try:
@@ -46,7 +46,7 @@ class TtlAfterFinishedController(Controller):
 
 
 def remaining_s(job: Object, now_s: float) -> float | None:
-    """Until the job may go; None if it has not ended or has no TTL (pure)."""
+    """Return the time until a Job expires, or None if it is unfinished or has no TTL."""
     ttl = job["spec"].get("ttlSecondsAfterFinished")
     if ttl is None or not is_finished(job) or job["metadata"].get("deletionTimestamp"):
         return None

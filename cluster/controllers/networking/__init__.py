@@ -1,1 +1,1 @@
-"""What stands behind Services, and the ranges of their addresses."""
+"""Controllers for endpoints, Service CIDRs, Ingresses and Gateways."""

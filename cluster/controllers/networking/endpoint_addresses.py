@@ -10,13 +10,13 @@ from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
 
 PortSet = tuple[tuple[str, str, int | None, str], ...]
-"""(name, protocol, port, appProtocol) of each port, in the Service's order."""
+"""(name, protocol, port, appProtocol) for each port, in the Service's order."""
 
 HEADLESS = "service.kubernetes.io/headless"
 
 
 def has_own_endpoints(service: Object) -> bool:
-    """Services without a selector have their endpoints from elsewhere; aliases have none."""
+    """Whether controllers manage the Service's endpoints: it has a selector and is no alias."""
     spec = service.get("spec") or {}
     return bool(spec.get("selector")) and spec.get("type") != "ExternalName"
 
@@ -31,7 +31,7 @@ def selects(service: Object, pod: Object) -> bool:
 
 
 def families(service: Object) -> list[str]:
-    """Of its endpoints, the primary one first."""
+    """Return the IP families of a Service, primary first."""
     return (service.get("spec") or {}).get("ipFamilies") or [IPV4]
 
 
@@ -40,7 +40,7 @@ def with_address(members: Iterable[Object], family: str) -> list[Object]:
 
 
 def candidates(service: Object, known: Iterable[Object]) -> list[Object]:
-    """Pods with an address that have not finished, by name."""
+    """Return the selected pods that have an address and have not finished, sorted by name."""
     found = [
         pod
         for pod in known
@@ -52,7 +52,7 @@ def candidates(service: Object, known: Iterable[Object]) -> list[Object]:
 
 
 def ports_of(service: Object, pod: Object) -> PortSet:
-    """The Service's ports as numbers in this pod; a name that the pod lacks is left out."""
+    """Resolve the Service's target ports for a pod. Names that the pod lacks are omitted."""
     result = []
     for port in service["spec"].get("ports") or ():
         number = _target(port, pod)
@@ -77,7 +77,7 @@ def _target(port: Object, pod: Object) -> int | None:
 
 
 def port_objects(ports: PortSet) -> list[Object]:
-    """As they stand in Endpoints and EndpointSlices."""
+    """Convert ports to their form in Endpoints and EndpointSlices."""
     fields = ("name", "protocol", "port", "appProtocol")
     return [
         {f: v for f, v in zip(fields, port, strict=True) if v not in ("", None)} for port in ports
@@ -91,7 +91,7 @@ def target_ref(pod: Object) -> Object:
 
 
 def hostname(service: Object, pod: Object) -> str:
-    """Set for pods that name this Service as their subdomain."""
+    """Return the pod's hostname if its subdomain is this Service, or ""."""
     spec = pod["spec"]
     if spec.get("subdomain") != service["metadata"]["name"]:
         return ""
@@ -99,7 +99,7 @@ def hostname(service: Object, pod: Object) -> str:
 
 
 def group(service: Object, members: Sequence[Object]) -> dict[PortSet, list[Object]]:
-    """Pods by the ports they offer; a pod that offers none of them is behind no port."""
+    """Group pods by their resolved ports. Pods with none of the Service's ports are omitted."""
     groups: dict[PortSet, list[Object]] = {}
     for pod in members:
         ports = ports_of(service, pod)

@@ -1,4 +1,4 @@
-"""Endpoints: the ready and not ready addresses behind each Service."""
+"""The Endpoints controller. It lists the ready and unready addresses of each Service."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class EndpointsController(ServiceController):
         return None
 
     async def _delete(self, current: Object | None) -> None:
-        """Only what this controller made: others may keep Endpoints without a Service."""
+        """Delete Endpoints only if this controller created them. Users may manage their own."""
         if current is None or MANAGED_BY not in (current["metadata"].get("labels") or {}):
             return
         await remove(self.client, "endpoints", current)
@@ -65,7 +65,7 @@ class EndpointsController(ServiceController):
 
 
 def wanted(service: Object, members: Sequence[Object]) -> Object:
-    """The Endpoints object of a Service. Pure."""
+    """Return the desired Endpoints of a Service."""
     labels = {**(service["metadata"].get("labels") or {}), MANAGED_BY: "endpoint-controller"}
     if addresses.is_headless(service):
         labels[addresses.HEADLESS] = ""
@@ -87,8 +87,10 @@ def wanted(service: Object, members: Sequence[Object]) -> Object:
 
 
 def truncate(subsets: list[Object]) -> bool:
-    """Keep 1,000 addresses, ready ones first, of each subset its share; whether some were left
-    out (upstream's truncateEndpoints). In place."""
+    """Truncate to 1,000 addresses in place, like upstream's truncateEndpoints.
+
+    Ready addresses come first, and each subset keeps its share. Returns whether any were dropped.
+    """
     counts = {part: [len(subset.get(part) or ()) for subset in subsets] for part in PARTS}
     ready, waiting = (sum(counts[part]) for part in PARTS)
     if ready + waiting <= MAX_ADDRESSES:
@@ -122,7 +124,7 @@ def _subset(service: Object, ports: addresses.PortSet, members: Sequence[Object]
 
 
 def _address(service: Object, pod: Object) -> Object:
-    """Of the Service's primary IP family; EndpointSlices have the others."""
+    """Return a pod's address in the Service's primary family. EndpointSlices have all."""
     ip = ip_families.of_pod(pod, addresses.families(service)[0])
     address: Object = {"ip": ip, "hostname": addresses.hostname(service, pod)}
     address |= {"nodeName": pods.node_name(pod), "targetRef": addresses.target_ref(pod)}

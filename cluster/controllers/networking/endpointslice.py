@@ -1,4 +1,4 @@
-"""EndpointSlices: the endpoints behind each Service with their conditions, in slices of 100."""
+"""The EndpointSlice controller. It lists each Service's endpoints in slices of 100."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class EndpointSliceController(ServiceController):
         return {name: meta.zone(self._nodes.get(name) or {}) for name in names}
 
     def _add_hints(self, service: Object, new: Sequence[Object]) -> None:
-        """By the processors of the zones."""
+        """Add zone hints in proportion to each zone's CPU."""
         for family in addresses.families(service):
             found = _ready_endpoints(new, family)
             try:
@@ -88,11 +88,10 @@ def wanted(
     current: Mapping[str, Object],
     zones: Mapping[str, str] | None = None,
 ) -> list[Object]:
-    """The slices of a Service; endpoints stay in the slice that they are in. Pure.
+    """Return the desired slices of a Service. Endpoints stay in their current slice.
 
-    Names depend on IP family, ports and position only, so a stale cache cannot lead to a second
-    slice with the same content. Without any endpoint there is one empty slice of each family.
-    `zones`: of nodes.
+    Names depend only on IP family, ports and position, so a stale cache cannot cause a duplicate
+    slice. Without endpoints, each family has one empty slice. `zones` maps nodes to zones.
     """
     return [
         item
@@ -119,7 +118,7 @@ def _of_family(
 def _chunks(
     names: Sequence[str], group: Sequence[Object], current: Mapping[str, Object]
 ) -> list[list[Object]]:
-    """The pods in each slice."""
+    """Distribute pods over the slices."""
     waiting = {pod["metadata"]["uid"]: pod for pod in group}
     chunks: list[list[Object]] = [[] for _ in names]
     for name, chunk in zip(names, chunks, strict=True):
@@ -133,7 +132,7 @@ def _chunks(
 
 
 def _names(service: Object, family: str, ports: addresses.PortSet, count: int) -> list[str]:
-    """Of the slices for so many pods. Those of IPv4 are from before there was a choice."""
+    """Return the slice names for `count` pods. IPv4 names omit the family, for compatibility."""
     beginning = f"{ports}" if family == IPV4 else f"{family} {ports}"
     numbers = range(max(1, -(-count // MAX_ENDPOINTS)))
     return [slices.name(service, f"{beginning} {number}") for number in numbers]
@@ -187,7 +186,7 @@ def _endpoint(service: Object, family: str, pod: Object, zones: Mapping[str, str
 
 
 def _hints(service: Object, endpoint: Object) -> Object:
-    """Whose clients it is for, by the Service's trafficDistribution."""
+    """Return an endpoint's hints according to the Service's trafficDistribution."""
     near = service["spec"].get("trafficDistribution")
     if near not in _NEAR or topology_hints.is_auto(service):
         return {}

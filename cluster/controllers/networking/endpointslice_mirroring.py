@@ -1,7 +1,7 @@
-"""Mirrors Endpoints that users maintain by hand to EndpointSlices.
+"""Mirrors user-managed Endpoints to EndpointSlices.
 
-For Services without a selector; one slice per subset and address family, the first 1,000
-addresses of each subset, as upstream.
+This applies to Services without a selector. As upstream, there is one slice per subset and address
+family, with the first 1,000 addresses of each subset.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ MAX_PER_SUBSET = 1000
 
 
 class EndpointSliceMirroring(Controller):
-    """Keys are those of the Endpoints, which have their Service's name."""
+    """The mirroring controller. Its keys are those of the Endpoints and their Services."""
 
     name = "endpointslice-mirroring"
     account = "endpointslicemirroring-controller"
@@ -45,7 +45,7 @@ class EndpointSliceMirroring(Controller):
 
 
 def mirrored(endpoints: Object, service: Object) -> list[Object]:
-    """The slices of these Endpoints; none if they are not to be mirrored (pure)."""
+    """Return the slices for these Endpoints, or none if they must not be mirrored."""
     labels = endpoints["metadata"].get("labels") or {}
     annotations = endpoints["metadata"].get("annotations") or {}
     skipped = labels.get(SKIP_MIRROR) == "true" or LEADER in annotations
@@ -65,7 +65,7 @@ def mirrored(endpoints: Object, service: Object) -> list[Object]:
 
 
 def _endpoints_of(subset: Object, family: str) -> list[Object]:
-    """Ready ones first, so that they are the ones that stay within the limit."""
+    """Convert a subset's addresses, ready ones first so that truncation keeps them."""
     both = [(each, True) for each in subset.get("addresses") or ()]
     both += [(each, False) for each in subset.get("notReadyAddresses") or ()]
     chosen = [pair for pair in both[:MAX_PER_SUBSET] if _family(pair[0]["ip"]) == family]

@@ -1,4 +1,4 @@
-"""The statuses of the Gateway API's objects. The nodes carry the traffic (`cluster.ingress`)."""
+"""Writes the status of Gateway API objects. The nodes serve the traffic (`cluster.ingress`)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _KEY = "all Gateways"
 
 
 class GatewayController(Controller):
-    """Has one key: a route may belong to several Gateways."""
+    """Uses a single key, because a route can belong to several Gateways."""
 
     name = "gateway"
     account = "gateway-controller"
@@ -53,7 +53,7 @@ class GatewayController(Controller):
         return None
 
     async def _tell(self, world: World) -> None:
-        """Everything that is not told yet."""
+        """Write every status that has changed."""
         found, now_s = attach(world), self.clock.wall()
         writes = [(CLASSES, c, statuses.of_class(c, now_s)) for c in filter(is_ours, world.classes)]
         for each in world.own_gateways:

@@ -1,6 +1,6 @@
-"""Ingresses of our class: where they are reached, and what of them cannot be served.
+"""Reports the addresses and the problems of Ingresses of raykube's class.
 
-The nodes carry the traffic (`cluster.ingress`).
+The nodes serve the traffic (`cluster.ingress`).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class IngressController(Controller):
         self._rejections = NodeRejections(self.informers, rejection_reports.INGRESSES)
         self._told: dict[str, list[Problem]] = {}
         self._last: list[Object] = []
-        """Where they were reached; the Service goes with the last of them."""
+        """The last known addresses. The Service is deleted with the last Ingress."""
 
     def watches(self) -> Sequence[Watch]:
         return [
@@ -51,7 +51,7 @@ class IngressController(Controller):
         return [*self._ingresses.keys()]
 
     def _beside(self, changed: Object) -> Iterable[str]:
-        """Those that may refer to it."""
+        """Yield the Ingresses in the namespace of a changed object."""
         return map(meta.key, self._ingresses.by_index("namespace", meta.namespace(changed)))
 
     def _of_service(self, service: Object) -> Iterable[str]:
@@ -81,7 +81,7 @@ class IngressController(Controller):
         return None
 
     def _tell(self, key: str, ingress: Object) -> None:
-        """What is new of its problems."""
+        """Record an event for each new problem of an Ingress."""
         problems = ingresses.wanted(ingress, self._known).problems
         for each in problems:
             if each not in self._told.get(key, ()):

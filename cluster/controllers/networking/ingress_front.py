@@ -1,7 +1,7 @@
-"""The class of our Ingresses, and the Services in front of the nodes that serve them and Gateways.
+"""Manages raykube's IngressClass and the Services in front of Ingresses and Gateways.
 
-There is such a Service while something is to be served. Each node that serves has a slice of it
-(`cluster.ingress.registration`); those of nodes that are not ready get no traffic.
+Such a Service exists only while there is something to serve. Each serving node has one
+EndpointSlice in it (`cluster.ingress.registration`), and unready nodes get no traffic.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class IngressFrontController(Controller):
         return [_KEY] if node["metadata"]["name"] in serving else []
 
     async def background(self) -> None:
-        """Make the class once: whoever deletes it wants none."""
+        """Create the IngressClass once. It is not recreated if a user deletes it."""
         self.queue.add(_KEY)
         known = self._classes.list()
         if any(each["spec"].get("controller") == ingresses.CONTROLLER for each in known):
@@ -80,7 +80,7 @@ class IngressFrontController(Controller):
         return None
 
     async def _wanted(self) -> dict[str, tuple[str, set[int]]]:
-        """By name: what each Service is in front of, and its ports."""
+        """Return the purpose and the ports of each desired Service, by name."""
         found: dict[str, tuple[str, set[int]]] = {}
         classes = self._classes.list()
         if any(ingresses.is_ours(each, classes) for each in self._ingresses.list()):

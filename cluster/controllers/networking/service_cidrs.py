@@ -1,4 +1,4 @@
-"""ServiceCIDRs: ready when they are there, and kept until no Service has an address of theirs."""
+"""Marks ServiceCIDRs ready, and delays their deletion while Services use their addresses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CIDRS = "servicecidrs.networking.k8s.io"
 ADDRESSES = "ipaddresses.networking.k8s.io"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 GRACE_S = 10.0
-"""API servers may allocate from a deleted ServiceCIDR for this long, as upstream."""
+"""API servers may still allocate from a deleted ServiceCIDR for this long, as upstream."""
 STILL_USED = (
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new "
     "ServiceCIDR"
@@ -31,7 +31,7 @@ class ServiceCidrController(Controller):
         return [Watch(CIDRS, self._overlapping), Watch(ADDRESSES, self._around)]
 
     def _overlapping(self, cidr: Object) -> Iterable[str]:
-        """Itself, and those whose addresses it may keep, or no longer keeps."""
+        """Yield the key of a ServiceCIDR and of those that overlap it."""
         mine = networks(cidr)
         for other in self.informers.of(CIDRS).list():
             if any(_overlap(net, own) for net in networks(other) for own in mine):
@@ -96,13 +96,13 @@ def _overlap(one: Network, other: Network) -> bool:
 
 
 def within(address: Object, found: Iterable[Network]) -> bool:
-    """Whether an IPAddress object is of one of the networks."""
+    """Whether an IPAddress object is in one of the networks."""
     value = ipaddress.ip_address(address["metadata"]["name"])
     return any(value in network for network in found)
 
 
 def orphans(cidr: Object, others: Sequence[Object], addresses: Sequence[Object]) -> list[Object]:
-    """The addresses that no other network would have, if this one were gone (pure)."""
+    """Return the addresses that no ServiceCIDR would contain if this one were deleted."""
     staying = [c for c in others if not c["metadata"].get("deletionTimestamp")]
     kept = [network for other in staying for network in networks(other)]
     mine = [address for address in addresses if within(address, networks(cidr))]

@@ -1,4 +1,4 @@
-"""Which Services a changed pod or Service concerns, for both controllers of endpoints."""
+"""Maps pod and Service changes to Service keys, for both endpoint controllers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.meta import Object
 
 
 class ServiceController(Controller):
-    """Base of the controllers whose keys are Services."""
+    """Base class of controllers whose keys are Services."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

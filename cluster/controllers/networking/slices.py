@@ -1,4 +1,4 @@
-"""What the controllers of EndpointSlices share: whose slices are whose, and writing them."""
+"""Naming, ownership and writing of EndpointSlices, shared by their controllers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 
 
 def keys_of_slice(manager: str) -> Callable[[Object], Iterable[str]]:
-    """The Service of a slice that this manager keeps."""
+    """Return a function that maps a slice with this manager to its Service's key."""
 
     def keys(item: Object) -> Iterable[str]:
         labels = item["metadata"].get("labels") or {}
@@ -31,14 +31,14 @@ def keys_of_slice(manager: str) -> Callable[[Object], Iterable[str]]:
 
 
 def name(owner: Object, text: str) -> str:
-    """Of a slice; the same text gives the same name, so none is ever made twice."""
+    """Return a deterministic slice name, so that a slice is never created twice."""
     digest = hashlib.sha256(f"{owner['metadata']['uid']} {text}".encode()).digest()
     suffix = "".join("bcdfghjklmnpqrstvwxz2456789"[byte % 27] for byte in digest[:5])
     return f"{owner['metadata']['name'][:240]}-{suffix}"
 
 
 async def replace(client: Client, wanted: Sequence[Object], current: Iterable[Object]) -> None:
-    """Make the slices of one Service what they should be."""
+    """Create, update and delete slices until a Service has the desired ones."""
     left = {item["metadata"]["name"]: item for item in current}
     for new in wanted:
         await _write(client, new, left.pop(new["metadata"]["name"], None))

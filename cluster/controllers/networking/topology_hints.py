@@ -1,6 +1,6 @@
-"""Hints of the annotation `topology-mode: Auto`: zones have endpoints by their share of processors.
+"""Zone hints for `topology-mode: Auto`, which assigns endpoints in proportion to CPU. Pure.
 
-As upstream: an endpoint is for its own zone, but where another zone would have too few. Pure.
+As upstream, an endpoint serves its own zone unless another zone would have too few.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from cluster.machinery import meta, quantity
 from cluster.machinery.meta import Object
 
 MODES = ("service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints")
-"""The second is the older name."""
+"""The second annotation is the deprecated name."""
 _LEAST = 1 / 1.2
-"""A zone's endpoints carry at most 20 % more than their share."""
+"""A zone's endpoints may be overloaded by at most 20 %."""
 _CONTROL_PLANE = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 
 
 class NoHints(Exception):
-    """Why clients of all zones reach all endpoints."""
+    """The reason why no hints can be given, so that all zones use all endpoints."""
 
 
 def is_auto(service: Object) -> bool:
@@ -29,14 +29,14 @@ def is_auto(service: Object) -> bool:
 
 
 def shares(nodes: Iterable[Object]) -> dict[str, float]:
-    """Of the processors that ready nodes have, by zone."""
+    """Return each zone's share of the allocatable CPU of ready nodes."""
     cores: Counter[str] = Counter()
     for node in nodes:
         if _counts(node):
             allocatable = (node.get("status") or {}).get("allocatable") or {}
             cores[meta.zone(node)] += quantity.milli(allocatable.get("cpu") or 0)
     if "" in cores or not all(cores.values()):
-        raise NoHints("a node has no zone, or does not tell its processors")
+        raise NoHints("a node has no zone or no allocatable CPU")
     if len(cores) < 2:
         raise NoHints("all ready nodes are in one zone")
     return {zone: count / cores.total() for zone, count in cores.items()}
@@ -48,7 +48,7 @@ def _counts(node: Object) -> bool:
 
 
 def given(zones: Sequence[str], share: Mapping[str, float]) -> list[str]:
-    """The zone that each endpoint is for. `zones`: where they are."""
+    """Return the hinted zone of each endpoint. `zones` holds the endpoints' actual zones."""
     wanted = _wanted(zones, share)
     have, hints = Counter(zones), list(zones)
     for giver, taker in _moves({zone: have[zone] - count for zone, count in wanted.items()}):
@@ -58,7 +58,7 @@ def given(zones: Sequence[str], share: Mapping[str, float]) -> list[str]:
 
 
 def _wanted(zones: Sequence[str], share: Mapping[str, float]) -> dict[str, float]:
-    """How many endpoints each zone is to have."""
+    """Return the desired number of endpoints for each zone."""
     if not all(zones):
         raise NoHints("an endpoint is on a node without a zone")
     even = {zone: part * len(zones) for zone, part in share.items()}
@@ -69,7 +69,7 @@ def _wanted(zones: Sequence[str], share: Mapping[str, float]) -> dict[str, float
 
 
 def _moves(surplus: dict[str, float]) -> Iterator[tuple[str, str]]:
-    """From the zone with the most to that with the fewest, while it makes them more even."""
+    """Yield moves from the largest surplus to the largest deficit while they improve balance."""
     while True:
         giver, taker = max(surplus, key=surplus.__getitem__), min(surplus, key=surplus.__getitem__)
         more, less = surplus[giver], -surplus[taker]

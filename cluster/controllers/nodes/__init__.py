@@ -1,1 +1,1 @@
-"""Nodes: the networks of their pods, whether they are alive, and taints."""
+"""Controllers for node pod CIDRs, node lifecycle and taint-based eviction."""

@@ -1,4 +1,4 @@
-"""Divides a network into subnets of equal size, and hands them out (pure)."""
+"""Divides a network into subnets of equal size and allocates them. Pure."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from collections import Counter
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 MAX_BITS = 16
-"""As upstream: a network is divided into 2^16 parts at most."""
+"""As upstream, a network is divided into at most 2^16 subnets."""
 
 
 class CidrSet:
-    """Gives out parts one after another, so that one that was let go of rests for long."""
+    """Allocates subnets round-robin, so that a released subnet is reused as late as possible."""
 
     def __init__(self, network: Network, mask: int) -> None:
-        """Raises ValueError for masks that do not fit the network."""
+        """Raises ValueError if the mask does not fit the network."""
         bits = mask - network.prefixlen
         if not 0 <= bits <= MAX_BITS or mask > network.max_prefixlen:
             raise ValueError(
@@ -31,7 +31,7 @@ class CidrSet:
         return self._count - len(self._taken)
 
     def allocate(self) -> Network | None:
-        """The next part that nobody has; None if there is none."""
+        """Allocate the next free subnet, or return None if all are in use."""
         if not self.free:
             return None
         while self._next in self._taken:
@@ -42,12 +42,12 @@ class CidrSet:
         return ipaddress.ip_network((start, self.mask))
 
     def occupy(self, other: Network) -> None:
-        """All parts that a network touches; it may be larger, smaller, or elsewhere."""
+        """Mark all subnets that overlap a network as used. It may have any size or position."""
         for index in self._parts(other):
             self._taken[index] += 1
 
     def release(self, other: Network) -> None:
-        """Release a subnet. One that was occupied twice has to be released twice."""
+        """Release a subnet. A subnet that was occupied twice must be released twice."""
         for index in self._parts(other):
             self._taken[index] -= 1
             if self._taken[index] <= 0:

@@ -1,5 +1,4 @@
-"""Device taint eviction: deletes pods whose devices have a NoExecute taint that their claims do not
-tolerate."""
+"""Evicts pods whose devices have a NoExecute taint that their claims do not tolerate."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ class DeviceTaintEvictionController(Controller):
         return [meta.key(pod)] if self._claims.by_index("user", meta.key(pod)) else ()
 
     def _of_slice(self, slice_: Object) -> Iterable[str]:
-        """The pods that have a device of its pool, if some of its devices are to be left."""
+        """Yield the pods that use a slice's pool, if any of its devices has a NoExecute taint."""
         if not any(_evicting(device) for device in slice_["spec"].get("devices") or ()):
             return
         for claim in self._claims.list():
@@ -65,7 +64,7 @@ class DeviceTaintEvictionController(Controller):
         return min((each for each in times if each is not None), default=None)
 
     def _taints(self, result: Object) -> list[Object]:
-        """Of an allocated device, as its driver publishes it now."""
+        """Return the taints that the driver currently publishes for an allocated device."""
         slices = self._slices.by_index("pool", _pool_of(result))
         newest = max((_generation(each) for each in slices), default=0)
         return [

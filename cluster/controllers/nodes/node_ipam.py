@@ -1,8 +1,8 @@
-"""Node IPAM: each node gets a part of each of the cluster's networks for its pods.
+"""Node IPAM: allocates each node a pod CIDR from each of the cluster's networks.
 
-Off unless `config["node_ipam"]` says which networks: `{cluster_cidrs, service_cidrs, mask_sizes}`,
-the last by IP version ({"4": 24, "6": 64} unless given), as upstream's --cluster-cidr,
---service-cluster-ip-range and --node-cidr-mask-size-ipv4.
+It is enabled by `config["node_ipam"]`, with the keys `cluster_cidrs`, `service_cidrs` and
+`mask_sizes` (by IP version, {"4": 24, "6": 64} by default). They correspond to upstream's
+--cluster-cidr, --service-cluster-ip-range and --node-cidr-mask-size-ipv4.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ RETRY_S = 30.0
 
 
 class NodeIpamController(Controller):
-    """Keeps the subnets that nodes have already."""
+    """Allocates pod CIDRs to nodes that have none."""
 
     name = "node-ipam"
     account = "node-controller"
@@ -37,7 +37,7 @@ class NodeIpamController(Controller):
         return [Watch("nodes")]
 
     async def reconcile(self, key: str) -> Result | None:
-        if not self._began:  # nothing is given out before everything taken is known
+        if not self._began:  # Record all used CIDRs before allocating any.
             self._began = True
             for known in self.informers.of("nodes").list():
                 self._occupy(meta.key(known), cidrs_of(known))
@@ -62,7 +62,7 @@ class NodeIpamController(Controller):
                     each.occupy(network)
 
     def _try_others(self) -> None:
-        """Those that found nothing left."""
+        """Requeue the nodes that are still waiting for a CIDR."""
         for node in self.informers.of("nodes").list():
             if not cidrs_of(node):
                 self.queue.add(meta.key(node))
@@ -91,7 +91,7 @@ class NodeIpamController(Controller):
             await self.client.patch("nodes", key, patch)
         except Exception:
             self._tell(node, "CIDRAssignmentFailed")
-            raise  # what was written perhaps stays taken: the node's next version says
+            raise  # The write may have succeeded, so the CIDRs stay reserved.
         return None
 
     def _tell(self, node: Object, reason: str) -> None:
@@ -108,7 +108,7 @@ def cidrs_of(node: Object) -> list[Network]:
 
 
 def sets(config: Mapping[str, Any]) -> list[CidrSet]:
-    """Raises ValueError for networks that cannot be divided so, or two of one IP version."""
+    """Build the allocators. Raises ValueError for a bad mask or two networks of one family."""
     masks = {**MASKS, **{str(k): int(v) for k, v in (config.get("mask_sizes") or {}).items()}}
     networks = [ipaddress.ip_network(text) for text in config.get("cluster_cidrs") or ()]
     if len({network.version for network in networks}) < len(networks):

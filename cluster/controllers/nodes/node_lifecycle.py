@@ -1,4 +1,4 @@
-"""Node lifecycle: nodes that stop renewing their Lease become Unknown, and are tainted."""
+"""The node lifecycle controller. It marks and taints nodes that stop renewing their Lease."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ from cluster.machinery.status import ApiError
 
 LEASES = "leases.coordination.k8s.io"
 LEASE_NAMESPACE = "kube-node-lease"
-LOOK_AGAIN_S = 5.0  # at a node that is not ready
+LOOK_AGAIN_S = 5.0  # For nodes that are not ready.
 AWAY_S = 1.0
-"""An API that answers later than this was away: nodes could not renew their Leases either."""
+"""A slower response means that the API was unavailable, so nodes could not renew either."""
 KUBELET_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 
 @dataclass
 class _Sign:
-    """The last sign of life, and when it was first seen by our own clock."""
+    """A node's last heartbeat, and when it was first observed on the local clock."""
 
     value: tuple[str, str]
     seen_s: float
 
 
 class NodeLifecycleController(Controller):
-    """`config["node_grace_s"]` is upstream's node-monitor-grace-period."""
+    """`config["node_grace_s"]` corresponds to upstream's --node-monitor-grace-period."""
 
     name = "node-lifecycle"
     account = "node-controller"
@@ -49,7 +49,7 @@ class NodeLifecycleController(Controller):
         return [Watch("nodes"), Watch(LEASES, _node_of_lease), Watch("pods", self._silent_node)]
 
     def _silent_node(self, pod: Object) -> Iterable[str]:
-        """That of a pod, if what comes to it has to be marked."""
+        """Yield a pod's node if that node is unreachable, so that the pod is marked unready."""
         for name in index_by_node(pod):
             node = self.informers.of("nodes").get(name)
             if node is not None and meta.condition_is(node, "Ready", "Unknown"):
@@ -64,7 +64,7 @@ class NodeLifecycleController(Controller):
         lease = self.informers.of(LEASES).get(f"{LEASE_NAMESPACE}/{key}")
         silent_s = self._silent_s(node, lease)
         if silent_s > self._grace_s and not meta.condition_is(node, "Ready", "Unknown"):
-            # Asked, since a cache that stands still makes every node look silent.
+            # Read from the API server: a stale cache would make every node look dead.
             since_s = self._asking_since_s.setdefault(key, self.clock.now())
             lease = await self.informers.ask(LEASES, f"{LEASE_NAMESPACE}/{key}")
             node = await self.informers.ask("nodes", key) or node
@@ -84,7 +84,9 @@ class NodeLifecycleController(Controller):
         return Result(min(left_s, LOOK_AGAIN_S) if left_s > 0 else LOOK_AGAIN_S)
 
     def _silent_s(self, node: Object, lease: Object | None) -> float:
-        """How long nothing was heard; clocks of other machines are only compared for change."""
+        """Return the time since the last heartbeat. Remote timestamps are only checked for
+        change.
+        """
         name = node["metadata"]["name"]
         renewed = str(((lease or {}).get("spec") or {}).get("renewTime") or "")
         ready = meta.condition(node, "Ready") or {}
@@ -131,7 +133,7 @@ class NodeLifecycleController(Controller):
         return self._evictions.grant(node, now_s)
 
     async def _mark_pods(self, node: Object) -> None:
-        """Services stop sending to pods on a node that is not known to be well."""
+        """Mark a node's pods as not ready, so that Services stop sending them traffic."""
         for pod in self._pods.by_index("node", node["metadata"]["name"]):
             if pods.is_ready(pod):
                 await self._mark_pod(pod)

@@ -1,7 +1,7 @@
-"""How fast nodes that are not ready lose their pods. Pure; times are given.
+"""Rate limits for evicting pods from unready nodes, per zone. Pure.
 
-Many silent nodes at once are more likely a broken network than broken nodes: pods that are deleted
-then may still run, and would have nowhere to go.
+When many nodes are unreachable at once, a network failure is more likely than node failures.
+Evicted pods might then still be running, and would have no other node to run on.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from cluster.machinery.meta import Object
 
 Zone = tuple[str, str]
 
-# Upstream's --node-eviction-rate, --secondary-node-eviction-rate and what they depend on.
+# Upstream's --node-eviction-rate, --secondary-node-eviction-rate and their thresholds.
 NODES_PER_S, NODES_PER_S_IF_UNHEALTHY = 0.1, 0.01
 UNHEALTHY_FRACTION, UNHEALTHY_MIN = 0.55, 3
 SMALL_ZONE = 50
@@ -28,7 +28,7 @@ def zone_of(node: Object) -> Zone:
 
 
 def nodes_per_s(ready: int, not_ready: int) -> float:
-    """How many nodes of a zone to evict from per second: fewer while many of them are not ready."""
+    """Return a zone's eviction rate in nodes per second, which drops if many are unready."""
     size = ready + not_ready
     if not ready or not_ready < UNHEALTHY_MIN or not_ready / size < UNHEALTHY_FRACTION:
         return NODES_PER_S
@@ -36,7 +36,7 @@ def nodes_per_s(ready: int, not_ready: int) -> float:
 
 
 class Evictions:
-    """Grants evictions, node by node."""
+    """Grants evictions one node at a time."""
 
     def __init__(self) -> None:
         self._counted_s = float("-inf")
@@ -56,7 +56,7 @@ class Evictions:
 
     @property
     def stopped(self) -> bool:
-        """No node is ready: it is the control plane that does not hear them."""
+        """Whether no node is ready, which points to a problem with the control plane."""
         return not self._ready
 
     def grant(self, node: Object, now_s: float) -> bool:

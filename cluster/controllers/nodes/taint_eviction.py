@@ -1,4 +1,4 @@
-"""Taint eviction: deletes pods that do not tolerate a NoExecute taint of their node any more."""
+"""Evicts pods that do not tolerate a NoExecute taint of their node, or no longer do."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.machinery.status import ApiError
 
 
 class TaintEvictionController(Controller):
-    """`config["eviction_toleration_s"]`, if set, caps how long a dead node is tolerated."""
+    """If set, `config["eviction_toleration_s"]` caps how long pods tolerate a dead node."""
 
     name = "taint-eviction"
     account = "node-controller"
@@ -25,7 +25,7 @@ class TaintEvictionController(Controller):
         self._limit_s: float | None = context.config["eviction_toleration_s"]
         self._pods = self.informers.indexed("pods", "node", index_by_node)
         self._first_seen_s: dict[str, float] = {}
-        """By pod: since when a taint is known that does not say itself when it came."""
+        """By pod: when a taint without `timeAdded` was first observed."""
 
     def watches(self) -> Sequence[Watch]:
         return [Watch("nodes", self._keys_of_node), Watch("pods", self._keys_of_pod)]
@@ -34,7 +34,7 @@ class TaintEvictionController(Controller):
         return [meta.key(p) for p in self._pods.by_index("node", node["metadata"]["name"])]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Of pods on nodes with taints; when a node gets its first, all its pods are looked at."""
+        """Yield a pod's key if its node has taints. A node change enqueues all its pods."""
         node = self.informers.of("nodes").get(pods.node_name(pod)) or {}
         return [meta.key(pod)] if (node.get("spec") or {}).get("taints") else ()
 
@@ -60,7 +60,7 @@ class TaintEvictionController(Controller):
         return taints.evict_at_s(pod, present, seen_s, self._limit_s)
 
     async def _is_due(self, pod: Object, seen_s: float) -> bool:
-        """Asked again: the cache may not have seen yet that the node is well (or gone)."""
+        """Confirm with the API server, because the cache may have missed the node's recovery."""
         node = await self.informers.ask("nodes", pods.node_name(pod)) or {}
         present = (node.get("spec") or {}).get("taints") or []
         due_s = taints.evict_at_s(pod, present, seen_s, self._limit_s)
@@ -68,7 +68,7 @@ class TaintEvictionController(Controller):
 
 
 async def evict(controller: Controller, pod: Object, event: str, manager: str) -> None:
-    """Delete a pod for a taint. `manager`: who says so in the pod's status."""
+    """Delete a pod because of a taint. `manager` is named in the pod's condition."""
     metadata, text = pod["metadata"], f"Marking for deletion Pod {meta.key(pod)}"
     controller.events.event(pod, "Normal", event, text)
     reason = f"DeletionBy{manager.title().replace(' ', '')}"
@@ -83,7 +83,7 @@ async def evict(controller: Controller, pod: Object, event: str, manager: str) -
 
 
 async def mark_disrupted(context: Context, pod: Object, reason: str, message: str) -> None:
-    """Say in the pod's status why it is about to be deleted."""
+    """Add the DisruptionTarget condition to a pod that is about to be deleted."""
     condition = {
         "type": "DisruptionTarget",
         "status": "True",

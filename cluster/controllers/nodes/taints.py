@@ -1,4 +1,4 @@
-"""Taints that follow from a node's conditions, and how long a pod tolerates them. Pure."""
+"""Derives taints from node conditions, and computes how long a pod tolerates them. Pure."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ _EVICTING = {NOT_READY, UNREACHABLE}
 
 
 def wanted(node: Object, now_s: float, evicting: bool) -> list[Object]:
-    """The node's taints with ours brought up to date; times of taints that stay are kept.
+    """Return a node's taints with the condition-based ones updated, keeping their timestamps.
 
-    `evicting`: whether a node that is not ready loses its pods.
+    `evicting` says whether an unready node gets NoExecute taints.
     """
     spec = node.get("spec") or {}
     current = spec.get("taints") or []
@@ -65,10 +65,10 @@ def _is_ours(taint: Object) -> bool:
 def evict_at_s(
     pod: Object, taints: Sequence[Object], seen_s: float, limit_s: float | None
 ) -> float | None:
-    """When a pod must leave a node with these taints (now or earlier: at once); None: never.
+    """Return when a pod must be evicted from a node with these taints, or None for never.
 
-    `seen_s`: since when taints are there that do not say it themselves, such as kubectl's.
-    `limit_s` caps how long not-ready and unreachable nodes are tolerated.
+    `seen_s` is used for taints without `timeAdded`, such as those from kubectl. `limit_s` caps how
+    long not-ready and unreachable nodes are tolerated.
     """
     times = []
     for taint in taints:
@@ -80,7 +80,7 @@ def evict_at_s(
 
 
 def _stay_s(pod: Object, taint: Object, limit_s: float | None) -> float | None:
-    """The longest time is the shortest that any matching toleration allows."""
+    """Return how long a pod tolerates a taint: the shortest time of its matching tolerations."""
     tolerations = (pod.get("spec") or {}).get("tolerations") or ()
     matching = [t for t in tolerations if tolerates(t, taint)]
     if not matching:

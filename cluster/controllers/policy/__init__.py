@@ -1,1 +1,1 @@
-"""Quotas, disruption budgets and admission policies."""
+"""Controllers for quotas, disruption budgets and admission policies."""

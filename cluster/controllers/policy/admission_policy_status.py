@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: reports type errors of its expressions in its status."""
+"""Type-checks the expressions of ValidatingAdmissionPolicies and reports in their status."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 class AdmissionPolicyStatus(Controller):
-    """A policy is checked anew when it changes, and when the kinds that are served do."""
+    """Checks a policy again when it changes and when the served kinds change."""
 
     name = "validatingadmissionpolicy-status"
     account = "validatingadmissionpolicy-status-controller"
@@ -69,7 +69,7 @@ class AdmissionPolicyStatus(Controller):
         return types.object_type(name, fields)
 
     def _version(self, group: str, version: str, suits: Any) -> tuple[Object, Object] | None:
-        """(definition, its version) of a custom resource."""
+        """Return the matching CRD and its entry for this version, or None."""
         for crd in self.informers.of(DEFINITIONS).list():
             if crd["spec"]["group"] == group and suits(crd["spec"]["names"]):
                 for each in crd["spec"]["versions"]:

@@ -1,7 +1,7 @@
-"""Disruption: how many pods of a PodDisruptionBudget may be evicted now.
+"""The disruption controller. It computes how many evictions a PodDisruptionBudget allows.
 
-The eviction subresource of the API server takes from `disruptionsAllowed` and notes the pod in
-`disruptedPods`; here pods that went are forgotten again and the numbers are renewed.
+The API server's eviction subresource decrements `disruptionsAllowed` and adds the pod to
+`disruptedPods`. This controller removes deleted pods from that list and recomputes the status.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ OWNERS = {
 }
 Find = Callable[[Object, str], Object | None]
 DELETION_TIMEOUT_S = 120.0
-"""An evicted pod that is still there after this time counts as healthy again, and says no more
-that it is about to go."""
+"""If an evicted pod is not deleted within this time, it counts as healthy again and its
+DisruptionTarget condition is reset.
+"""
 OF_POD = "pod:"
-"""Before the keys of pods that say so."""
+"""The key prefix of pods with a DisruptionTarget condition."""
 
 
 class DisruptionController(Controller):
@@ -53,7 +54,9 @@ class DisruptionController(Controller):
         return [*mine, OF_POD + meta.key(pod)] if going else mine
 
     def _keys_in_namespace(self, owner: Object) -> Iterable[str]:
-        """How many replicas an owner has may matter to any budget of its namespace."""
+        """Yield all budgets in an owner's namespace, as its replica count may affect any of
+        them.
+        """
         found = self._budgets.list()
         return [meta.key(b) for b in found if meta.namespace(b) == meta.namespace(owner)]
 
@@ -84,7 +87,7 @@ class DisruptionController(Controller):
         return None if again_s is None else Result(again_s)
 
     async def _stays(self, pod: Object | None) -> Result | None:
-        """A pod that was to go, and did not, says so."""
+        """Reset a stale DisruptionTarget condition on a pod that was not deleted."""
         now_s = self.clock.wall()
         left_s = None if pod is None else stale_in_s(pod, now_s)
         if pod is None or left_s is None:
@@ -101,8 +104,10 @@ class DisruptionController(Controller):
         return None
 
     async def _custom(self, mine: Sequence[Object]) -> dict[str, Object | None]:
-        """The Scales of those controllers of pods that are of other kinds, by uid. Raises ApiError
-        for a kind that has none."""
+        """Return the Scale of each pod controller of another kind, by UID.
+
+        Raises ApiError for a kind without a scale subresource.
+        """
         found: dict[str, Object | None] = {}
         for pod in mine:
             reference = meta.controller_of(pod)
@@ -113,7 +118,7 @@ class DisruptionController(Controller):
             except ApiError as error:
                 if not _names(error, reference):
                     raise
-                scale = {}  # the controller is gone
+                scale = {}  # The controller was deleted.
             same = (scale.get("metadata") or {}).get("uid") == reference["uid"]
             found[reference["uid"]] = scale if same else None
         return found
@@ -130,20 +135,22 @@ class DisruptionController(Controller):
 
 
 def _resource_of(reference: Object) -> str | None:
-    """Of the kinds whose replicas are followed."""
+    """Return the resource of an owner kind that has an informer here, or None."""
     group, _ = meta.group_version(reference["apiVersion"])
     return OWNERS.get((group, reference["kind"]))
 
 
 def _names(error: ApiError, reference: Object) -> bool:
-    """Whether this object is not there; else it is the kind, or its scale."""
+    """Whether a 404 is about this object, and not about its kind or the scale subresource."""
     details = error.status.get("details") or {}
     return error.code == 404 and details.get("name") == reference["name"]
 
 
 def stale_in_s(pod: Object, now_s: float) -> float | None:
-    """When a pod that is about to go, and is not deleted, will have been so for too long; None for
-    others. What a kubelet ends may take any time (pure)."""
+    """Return the time until a pod's DisruptionTarget condition is stale, or None.
+
+    A termination by the kubelet may take any time and never becomes stale.
+    """
     told = meta.condition(pod, "DisruptionTarget") or {}
     if told.get("status") != "True" or told.get("reason") == "TerminationByKubelet":
         return None
@@ -154,7 +161,7 @@ def stale_in_s(pod: Object, now_s: float) -> float | None:
 
 
 def counts_replicas(budget: Object) -> bool:
-    """Whether its numbers follow from those of the pods' controllers (pure)."""
+    """Whether the budget depends on the replica counts of the pods' controllers."""
     spec = budget["spec"]
     return spec.get("maxUnavailable") is not None or intstr.is_percent(spec.get("minAvailable", 1))
 
@@ -173,9 +180,9 @@ def _selector(budget: Object) -> selectors.LabelSelector:
 
 
 def expected_scale(mine: Iterable[Object], find: Find) -> int:
-    """The replicas of all controllers of these pods; pods without one count as nothing.
+    """Return the total replicas of these pods' controllers. Unmanaged pods do not count.
 
-    LookupError for a controller whose replicas are not known here.
+    Raises LookupError for a controller whose replica count is unknown.
     """
     scales: dict[str, int] = {}
     for pod in mine:
@@ -193,7 +200,7 @@ def expected_scale(mine: Iterable[Object], find: Find) -> int:
 
 
 def expected(budget: Object, mine: Sequence[Object], find: Find) -> tuple[int, int]:
-    """(pods that there should be, healthy ones that must be), as upstream."""
+    """Return the expected number of pods and the desired number of healthy pods, as upstream."""
     spec = budget["spec"]
     if spec.get("maxUnavailable") is not None:
         total = expected_scale(mine, find)
@@ -206,7 +213,7 @@ def expected(budget: Object, mine: Sequence[Object], find: Find) -> tuple[int, i
 def disrupted(
     budget: Object, mine: Iterable[Object], now_s: float
 ) -> tuple[dict[str, str], float | None]:
-    """Evictions whose pods are not seen as going yet, and when the first is given up."""
+    """Return the pending evictions, and the time until the first one expires."""
     by_name = {pod["metadata"]["name"]: pod for pod in mine}
     noted: Mapping[str, str] = (budget.get("status") or {}).get("disruptedPods") or {}
     kept, waits = {}, []
@@ -222,7 +229,7 @@ def disrupted(
 def status_of(
     budget: Object, mine: Sequence[Object], find: Find, now_s: float
 ) -> tuple[Object, float | None]:
-    """The status, and in how many seconds to look again. LookupError as `expected_scale`."""
+    """Return the status and the delay before the next sync. Raises LookupError."""
     kept, again_s = disrupted(budget, mine, now_s)
     total, needed = expected(budget, mine, find)
     healthy = sum(
@@ -247,7 +254,7 @@ def status_of(
 
 
 def failed_status(budget: Object, message: str, now_s: float) -> Object:
-    """Fail safe: nothing may be evicted while the numbers are not known."""
+    """Return a fail-safe status that allows no evictions."""
     status = copy.deepcopy(budget.get("status") or {})
     status |= {"currentHealthy": 0, "desiredHealthy": 0, "expectedPods": 0} | status
     status["disruptionsAllowed"] = 0

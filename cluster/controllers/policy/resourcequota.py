@@ -1,6 +1,6 @@
-"""ResourceQuota: recounts the usage in the status, for objects that left without an update.
+"""The ResourceQuota controller. It recomputes usage, for example after deletions.
 
-The API server charges writes to quotas as they happen; this repairs what it could not see.
+The API server charges quotas at admission. This controller corrects what admission cannot see.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from cluster.machinery.resources import Resource
 
 QUOTAS = "resourcequotas"
 RESYNC_S, OTHERS_S = 300.0, 30.0
-"""How often to recount; OTHERS_S if the quota counts resources that have no informer here."""
+"""Resync intervals. OTHERS_S applies if the quota counts resources without an informer."""
 COUNTED = ("pods", "services", "persistentvolumeclaims")
 CLAIMS, PODS = resources.find(quota.CLAIMS), resources.find("pods")
 CLASSES = "deviceclasses.resource.k8s.io"
@@ -52,8 +52,7 @@ class ResourceQuotaController(Controller):
         return Result(OTHERS_S if others else RESYNC_S)
 
     async def _others(self, hard: Iterable[str]) -> list[Resource]:
-        """Custom and aggregated resources that are counted: the server knows them by discovery.
-        What it does not know now keeps its number."""
+        """Discover the counted custom and aggregated resources. Missing ones keep their usage."""
         names = unknown(hard)
         if not names:
             return []
@@ -63,10 +62,10 @@ class ResourceQuotaController(Controller):
         ]
 
     async def _repair(self, found: Object, counted: Sequence[Resource]) -> None:
-        """Write what is counted after the quota was read, and only if it is unchanged.
+        """Recount from the API server and write the result if the quota has not changed.
 
-        Every write that counts changes the quota, too. What the caches hold may be older than it:
-        written, that would let through more than the limit.
+        Every counted write also updates the quota. The caches may be older than that, and writing
+        their counts would admit more than the limit.
         """
         namespace = meta.namespace(found)
         lists = [(await self.client.list(kind, namespace))["items"] for kind in counted]
@@ -77,7 +76,7 @@ class ResourceQuotaController(Controller):
             await self.client.update(QUOTAS, {**found, "status": status}, subresource="status")
 
     def _classes(self, counted: Sequence[Resource]) -> dict[str, str]:
-        """The extended resource of each DeviceClass, if claims are counted."""
+        """Return the extended resource name of each DeviceClass, if claims are counted."""
         found = self.informers.of(CLASSES).list() if CLAIMS in counted else ()
         return {meta.name(each): each["spec"].get("extendedResourceName") or "" for each in found}
 
@@ -87,7 +86,7 @@ class ResourceQuotaController(Controller):
 
 
 def kinds(hard: Iterable[str]) -> list[Resource]:
-    """The built-in resources that these limits count. Pure."""
+    """Return the built-in resources that these limits count."""
     names = {*COUNTED, *(name for name in hard if name in PLAIN)}
     names |= {name.removeprefix("count/") for name in hard if name.startswith("count/")}
     if any(name.endswith(quota.OF_DEVICES) or quota.is_shared(name) for name in hard):
@@ -102,7 +101,7 @@ def kinds(hard: Iterable[str]) -> list[Resource]:
 
 
 def unknown(hard: Iterable[str]) -> set[str]:
-    """The names (`flunders.example.com`) of counted resources that are not built in. Pure."""
+    """Return the counted resources that are not built in, such as `flunders.example.com`."""
     named = {name.removeprefix("count/") for name in hard if name.startswith("count/")}
     return named - {resource.group_resource for resource in kinds(hard)}
 
@@ -113,8 +112,10 @@ def status_of(
     objects: Callable[[Resource, str], Iterable[Object]],
     classes: Mapping[str, str] = MappingProxyType({}),
 ) -> Object:
-    """The limits, and what is used of each. What is not counted here keeps its number.
-    `classes`: the extended resource of each DeviceClass."""
+    """Return the quota's limits and usage. Resources that are not counted keep their usage.
+
+    `classes` maps each DeviceClass to its extended resource.
+    """
     hard: dict[str, Any] = found["spec"].get("hard") or {}
     used: dict[str, int] = {}
     known: set[str] = set()

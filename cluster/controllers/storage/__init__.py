@@ -1,1 +1,1 @@
-"""Claims and volumes: provisioned, bound, attached, expanded and protected."""
+"""Controllers that provision, bind, attach, expand and protect volumes and claims."""

@@ -1,9 +1,9 @@
-"""Attach and detach: a VolumeAttachment for each volume that pods of a node need, and none else.
+"""The attach/detach controller. It keeps a VolumeAttachment for each volume a node's pods need.
 
-Who attaches is the volume's CSI driver; here is decided what is to be attached where. A volume is
-detached once the node does not use it any more (status.volumesInUse). Where the node does not say
-so, it is detached by force: at once when the node is gone or out of service, else after
-`force_detach_s` of silence, as upstream (maxWaitForUnmountDuration).
+This controller decides what to attach where, and the volume's CSI driver attaches it. A volume is
+detached once it leaves the node's `status.volumesInUse`. It is force-detached immediately if the
+node is deleted or out of service, and after `force_detach_s` if the node is unresponsive, like
+upstream's maxWaitForUnmountDuration.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _SHARED = {"ReadWriteMany", "ReadOnlyMany"}
 
 @dataclass(frozen=True)
 class Attachable:
-    """A volume that has to be attached to the node that uses it."""
+    """A volume that must be attached to the node that uses it."""
 
     volume: str
     driver: str
@@ -37,7 +37,7 @@ class Attachable:
 
 
 class AttachDetach(Controller):
-    """Keys are names of nodes."""
+    """The attach/detach controller. Its keys are node names."""
 
     name = "persistentvolume-attach-detach"
     account = "attachdetach-controller"
@@ -70,14 +70,14 @@ class AttachDetach(Controller):
         return {n for p in self._pods.list() if key in claims_of(p) for n in _nodes_of(p)}
 
     def _nodes_of_attachment(self, attachment: Object) -> Iterable[str]:
-        """And those that wait for the volume to be free."""
+        """Yield an attachment's node and the nodes that wait for its volume."""
         return {attachment["spec"]["nodeName"], *self._waiting.pop(_name_of(attachment), ())}
 
     async def reconcile(self, key: str) -> Result | None:
         node = self._nodes.get(key)
         wanted = {each.volume: each for each in self._wanted(key)}
         attachments = self._attachments.by_index("node", key)
-        # of a volume that there is: other attachments are somebody else's
+        # Attachments of unknown volumes belong to another controller.
         present = {_name_of(a): a for a in attachments if self._volumes.get(_name_of(a))}
         waits: list[float] = []
         kept: list[Object] = []
@@ -128,7 +128,7 @@ class AttachDetach(Controller):
         return Attachable(meta.name(volume), csi["driver"], csi["volumeHandle"], shared)
 
     async def _attach(self, node: str, wanted: Attachable) -> float | None:
-        """How long to wait until another try; None if there is nothing to wait for."""
+        """Attach a volume. Return the delay before a retry, or None if none is needed."""
         elsewhere = self._elsewhere(node, wanted)
         if elsewhere and not wanted.shared:
             self._waiting.setdefault(wanted.volume, set()).add(node)
@@ -151,7 +151,7 @@ class AttachDetach(Controller):
         return None
 
     def _elsewhere(self, node: str, wanted: Attachable) -> set[str]:
-        """Other nodes that have it; those too whose attachment the cache does not show yet."""
+        """Return the other nodes with this volume, including attachments not yet in the cache."""
         shown, now_s = self._attachments.by_index("volume", wanted.volume), self.clock.now()
         seen = {meta.name(attachment) for attachment in self._attachments.list()}
         for name, (_, _, until_s) in list(self._made.items()):
@@ -172,7 +172,7 @@ class AttachDetach(Controller):
                 self.events.event(subject, "Warning", "FailedAttachVolume", message)
 
     def _wait_s(self, node: Object | None, attachment: Object) -> float:
-        """How long an attachment that no pod needs is kept; 0: it ends now."""
+        """Return how long to keep an unneeded attachment, or 0 to delete it now."""
         name = meta.name(attachment)
         since_s = self._unwanted_since.setdefault(name, self.clock.now())
         if node is None or self._unique_name(attachment) not in _in_use(node):
@@ -190,7 +190,7 @@ class AttachDetach(Controller):
         return csi_names.unique_name(str(csi.get("driver")), str(csi.get("volumeHandle")))
 
     async def _report(self, node: Object, kept: Iterable[Object]) -> None:
-        """What the node may mount: before anything is detached, it is not on the list any more."""
+        """Update `volumesAttached`. A volume leaves that list before it is detached."""
         names = sorted(
             self._unique_name(attachment)
             for attachment in kept
@@ -205,7 +205,7 @@ class AttachDetach(Controller):
             await self.client.patch("nodes", meta.name(node), patch, subresource="status")
 
     async def _detach(self, attachment: Object) -> None:
-        """The driver's finalizer keeps it until the volume is detached."""
+        """Delete an attachment. The driver's finalizer keeps it until the volume is detached."""
         metadata = attachment["metadata"]
         self._unwanted_since.pop(metadata["name"], None)
         if metadata.get("deletionTimestamp"):

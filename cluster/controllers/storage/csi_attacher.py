@@ -1,4 +1,4 @@
-"""Carries out VolumeAttachments with the drivers' controller services (external-attacher)."""
+"""Attaches and detaches volumes through CSI drivers, like upstream's external-attacher."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ ATTACHMENTS, CSI_NODES = "volumeattachments.storage.k8s.io", "csinodes.storage.k
 VOLUMES = "persistentvolumes"
 NODE_ID = "csi.volume.kubernetes.io/nodeid"
 VOLUME = "raykube.dev/volume"
-"""An annotation with what the driver needs to detach a volume whose PersistentVolume is gone."""
+"""An annotation with the data needed to detach a volume after its PersistentVolume is deleted."""
 _SECRET = "controllerPublishSecretRef"
 _WAIT_S = 2.0
 
 
 class CsiAttacher(Controller):
-    """`config["csi_folder"]`: where the sockets of drivers are; off without it."""
+    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
 
     name = "csi-attacher"
     account = "csi-controller"
@@ -104,8 +104,10 @@ class CsiAttacher(Controller):
         return next((d["nodeID"] for d in listed if d["name"] == name), None)
 
     async def _hold(self, attachment: Object, node_id: str, csi: Object) -> Object:
-        """Before the driver attaches: whatever happens then, the object stays until it detached,
-        and says which node and volume that were: CSINode and volume may be gone by then."""
+        """Add the finalizer before attaching, and record the node ID and the volume.
+
+        The CSINode and the PersistentVolume may be gone by the time the volume is detached.
+        """
         mark = _finalizer(attachment)
         metadata = copy.deepcopy(attachment["metadata"])
         metadata["finalizers"] = [*dict.fromkeys([*meta.finalizers(attachment), mark])]
@@ -141,7 +143,7 @@ class CsiAttacher(Controller):
         return None
 
     def _attached_volume(self, attachment: Object) -> Object | None:
-        """As its PersistentVolume has it, or had it."""
+        """Return the CSI source from the PersistentVolume, or from the annotation if it is gone."""
         volume = self._volumes.get(attachment["spec"]["source"].get("persistentVolumeName") or "")
         if volume is not None:
             found: Object = volume["spec"]["csi"]
@@ -150,7 +152,7 @@ class CsiAttacher(Controller):
         return json.loads(noted) if noted else None
 
     async def _say(self, attachment: Object, field: str, message: str, code: int = 0) -> None:
-        """Once for each message: a status that changes with every try would try at once again."""
+        """Record an error unless it is unchanged, since each status write triggers a retry."""
         status = attachment.get("status") or {"attached": False}
         if (status.get(field) or {}).get("message") != message:
             told: Object = {"message": message, "time": meta.format_time(self.clock.wall())}

@@ -1,7 +1,7 @@
-"""Reports the free space of CSI drivers by class and topology, for the scheduler.
+"""Publishes the free capacity of CSI drivers for the scheduler.
 
-As upstream's external-provisioner: for drivers whose CSIDriver says `storageCapacity`, each class
-has a CSIStorageCapacity for each topology of the nodes that the driver is on.
+As in upstream's external-provisioner, a driver whose CSIDriver sets `storageCapacity` gets one
+CSIStorageCapacity per StorageClass and topology segment.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _POLL_S = 60.0
 
 
 class CsiCapacity(Controller):
-    """Keys are names of classes."""
+    """The capacity controller. Its keys are StorageClass names."""
 
     name = "csi-capacity"
     account = "csi-controller"

@@ -1,7 +1,7 @@
-"""The CSI drivers that this manager can reach: each a socket `NAME.sock` in one folder.
+"""The CSI drivers that this manager can reach, each through `NAME.sock` in one directory.
 
-A driver's controller service stands beside the manager (as the sidecars of upstream stand beside
-the driver); whoever runs the driver puts its socket there.
+A driver's controller service runs on the manager's host and puts its socket in that directory. The
+manager plays the role of upstream's sidecar containers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MODIFY_SECRET = (
     "volume.kubernetes.io/controller-modify-secret-name",
     "volume.kubernetes.io/controller-modify-secret-namespace",
 )
-"""Annotations of a volume: what changes of its attributes need."""
+"""The volume annotations that name the Secret for ControllerModifyVolume."""
 _MARK = re.compile(r"\$\{([^}]*)\}")
 
 
@@ -37,7 +37,7 @@ class CsiDrivers:
         self._lock = asyncio.Lock()
 
     async def get(self, name: str) -> Driver | None:
-        """Raises CsiError of a driver that is there and does not say its name."""
+        """Return the driver with this name, or None. Raises CsiError if a driver fails."""
         async with self._lock:
             await self._look()
         return next((d for d in self._by_socket.values() if d.name == name), None)
@@ -55,7 +55,7 @@ class CsiDrivers:
             await self._meet(new)
 
     async def _meet(self, new: set[Socket]) -> None:
-        """Most clusters have no driver, and do without gRPC, whose import takes a while."""
+        """Connect to new sockets. gRPC is imported here because most clusters have no driver."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError, Driver
 
@@ -63,7 +63,7 @@ class CsiDrivers:
             driver = Driver(socket[0])
             try:
                 answer = await driver.call(csi_pb2.GetPluginInfoRequest(), timeout_s=5.0)
-            except CsiError:  # it is starting, or gone: the next look tries it again
+            except CsiError:  # The driver is starting or gone. The next scan retries it.
                 await driver.close()
                 continue
             driver.name = answer.name
@@ -76,7 +76,7 @@ class CsiDrivers:
 
 
 async def why_no_attributes(driver: Driver, attributes: Object) -> str:
-    """Why volumes of the driver cannot have those of a VolumeAttributesClass, or ""."""
+    """Return why a VolumeAttributesClass cannot be used with this driver, or ""."""
     from cluster.csi import csi_pb2
 
     name, wanted = attributes["metadata"]["name"], attributes["driverName"]
@@ -87,7 +87,7 @@ async def why_no_attributes(driver: Driver, attributes: Object) -> str:
 
 
 def plain(parameters: dict[str, str]) -> dict[str, str]:
-    """Those of a class that are the driver's own."""
+    """Return a class's parameters without the reserved `csi.storage.k8s.io/` keys."""
     return {k: v for k, v in parameters.items() if not k.startswith(_PREFIX)}
 
 
@@ -96,7 +96,7 @@ def fs_type(parameters: dict[str, str]) -> str:
 
 
 def about_claim(volume: str, claim: Object) -> dict[str, str]:
-    """Whose volume it is: drivers name folders and tags by it."""
+    """Return the parameters that identify the claim, which drivers use for names and tags."""
     metadata = claim["metadata"]
     return {
         f"{_PREFIX}pvc/name": metadata["name"],
@@ -106,7 +106,7 @@ def about_claim(volume: str, claim: Object) -> dict[str, str]:
 
 
 def marks_of_claim(volume: str, claim: Object) -> dict[str, str]:
-    """What a class may write as ${NAME} where it names a Secret."""
+    """Return the values of the ${NAME} variables in a class's Secret references."""
     metadata = claim["metadata"]
     notes = metadata.get("annotations") or {}
     return {
@@ -118,7 +118,7 @@ def marks_of_claim(volume: str, claim: Object) -> dict[str, str]:
 
 
 def about_snapshot(content: Object) -> dict[str, str]:
-    """Whose snapshot it is."""
+    """Return the parameters that identify the snapshot."""
     of = content["spec"]["volumeSnapshotRef"]
     return {
         f"{_PREFIX}volumesnapshot/name": of["name"],
@@ -128,7 +128,7 @@ def about_snapshot(content: Object) -> dict[str, str]:
 
 
 def marks_of_snapshot(content: Object) -> dict[str, str]:
-    """As `marks_of_claim`, for a class of snapshots."""
+    """Like `marks_of_claim`, for a VolumeSnapshotClass."""
     of = content["spec"]["volumeSnapshotRef"]
     return {
         "volumesnapshot.name": of["name"],
@@ -138,7 +138,7 @@ def marks_of_snapshot(content: Object) -> dict[str, str]:
 
 
 def secret_ref(parameters: dict[str, str], use: str, marks: Mapping[str, str]) -> Object | None:
-    """The Secret that a class names for `use` (provisioner, node-stage, ...)."""
+    """Return the Secret reference that a class gives for `use`, such as `node-stage`."""
     name = parameters.get(f"{_PREFIX}{use}-secret-name")
     namespace = parameters.get(f"{_PREFIX}{use}-secret-namespace")
     if not name or not namespace:
@@ -147,12 +147,12 @@ def secret_ref(parameters: dict[str, str], use: str, marks: Mapping[str, str]) -
 
 
 def note_secret(reference: Object | None, keys: tuple[str, str]) -> dict[str, str]:
-    """Annotations for what is asked of the driver later, when the class may be gone."""
+    """Store a Secret reference in annotations, because the class may be deleted later."""
     return {} if reference is None else dict(zip(keys, reference.values(), strict=True))
 
 
 def noted_secret(annotations: Mapping[str, str], keys: tuple[str, str]) -> Object | None:
-    """See `note_secret`."""
+    """Read a Secret reference that `note_secret` stored."""
     name, namespace = (annotations.get(key) for key in keys)
     return {"name": name, "namespace": namespace} if name and namespace else None
 
@@ -162,7 +162,7 @@ def _filled(text: str, marks: Mapping[str, str]) -> str:
 
 
 async def secrets(client: Client, reference: Object | None) -> dict[str, str]:
-    """What a driver is given. Raises ApiError; a missing Secret is one with code 404."""
+    """Return the decoded data of a Secret for a driver. Raises ApiError (404 if missing)."""
     if not reference:
         return {}
     found = await client.get("secrets", reference["name"], reference["namespace"])

@@ -1,7 +1,6 @@
-"""Gives volumes of CSI drivers the attributes that their claims ask for later.
+"""Modifies CSI volumes whose claims switch to another VolumeAttributesClass.
 
-As upstream's external-resizer: a claim that names another VolumeAttributesClass has its volume
-modified by the driver; `status.modifyVolumeStatus` of the claim says how far that is.
+As in upstream's external-resizer, the claim's `status.modifyVolumeStatus` shows the progress.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ _RETRY_S, _INFEASIBLE_RETRY_S = 5.0, 300.0
 
 
 class CsiModifier(Controller):
-    """`config["csi_folder"]`: where the sockets of drivers are; off without it."""
+    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
 
     name = "csi-modifier"
     account = "csi-controller"
@@ -33,7 +32,7 @@ class CsiModifier(Controller):
         self._claims, self._volumes = self.informers.of(CLAIMS), self.informers.of(VOLUMES)
         self._attributes = self.informers.of(ATTRIBUTES)
         self._refused: dict[str, tuple[str, float]] = {}
-        """By claim: the class that the driver refused, and when it is asked again."""
+        """By claim: the class that the driver rejected, and when to retry."""
 
     def watches(self) -> Sequence[Watch]:
         return [Watch(CLAIMS), Watch(VOLUMES, claim_of), Watch(ATTRIBUTES, self._askers)]
@@ -53,11 +52,11 @@ class CsiModifier(Controller):
         if "csi" not in volume["spec"] or local_volumes.is_local(volume):
             return None
         if await self._drivers.get(volume["spec"]["csi"]["driver"]) is None:
-            return Result(_RETRY_S)  # a resizer of its own modifies it, if anybody does
+            return Result(_RETRY_S)  # The driver may have its own resizer sidecar.
         return Result(wait_s) if wait_s > 0 else await self._modify(claim, volume, target)
 
     def _wait_s(self, key: str, target: str) -> float:
-        """How long the driver is left alone with this class."""
+        """Return the remaining back-off for this claim and class."""
         refused, until_s = self._refused.get(key, ("", 0.0))
         if refused == target:
             return until_s - self.clock.now()
@@ -72,7 +71,7 @@ class CsiModifier(Controller):
             text = f'VolumeAttributesClass "{target}" does not exist.'
             self.events.event(claim, "Warning", "VolumeModifyFailed", text)
             await self._tell(claim, target, "Pending")
-            return None  # it is looked at again when the class is there
+            return None  # The claim is reconciled again when the class is created.
         claim = await self._tell(claim, target, "InProgress")
         try:
             await self._call(volume, attributes)
@@ -85,14 +84,14 @@ class CsiModifier(Controller):
         return None
 
     async def _call(self, volume: Object, attributes: Object) -> None:
-        """Raises CsiError."""
+        """Call ControllerModifyVolume. Raises CsiError."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
         csi, method = volume["spec"]["csi"], "ControllerModifyVolume"
         driver = await self._drivers.get(csi["driver"])
         if driver is None:
-            text = f"there is no CSI driver {csi['driver']} beside this manager"
+            text = f"there is no CSI driver {csi['driver']} on this manager's host"
             raise CsiError(method, "UNAVAILABLE", text)
         if text := await csi_drivers.why_no_attributes(driver, attributes):
             raise CsiError(method, "INVALID_ARGUMENT", text)
@@ -144,7 +143,7 @@ class CsiModifier(Controller):
 
 
 def target_of(claim: Object) -> str:
-    """The class whose attributes the volume is still to get, or ""."""
+    """Return the class that still has to be applied to the volume, or ""."""
     wanted = claim["spec"].get("volumeAttributesClassName") or ""
     status = claim.get("status") or {}
     reached = wanted == (status.get("currentVolumeAttributesClassName") or "")

@@ -1,7 +1,7 @@
-"""Volumes of CSI drivers: made and deleted by their controller services.
+"""Creates and deletes volumes through CSI drivers, like upstream's external-provisioner.
 
-As upstream's external-provisioner: topology follows the scheduler's choice of a node; what a try
-whose end is not known may have made is asked for again under the same name.
+The topology follows the node that the scheduler selected. A call with an unknown outcome is retried
+with the same volume name.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _RESCHEDULED = ("RESOURCE_EXHAUSTED",)
 
 
 class CsiProvisioner(Provisioner):
-    """`config["csi_folder"]`: where the sockets of drivers are; off without it."""
+    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
 
     name = "csi-provisioner"
     account = "csi-controller"
@@ -52,7 +52,7 @@ class CsiProvisioner(Provisioner):
         return [*super().watches(), *(Watch(kind, lambda _: ()) for kind in (CSI_NODES, "nodes"))]
 
     def serves(self, driver: str) -> bool:
-        """Names of drivers have no slash; those that are not ours are refused when asked."""
+        """Whether the name can be a CSI driver's. Unknown drivers fail at provisioning."""
         return bool(driver) and "/" not in driver
 
     async def is_here(self, driver: str) -> bool:
@@ -78,7 +78,7 @@ class CsiProvisioner(Provisioner):
         found = await self._drivers.get(name)
         if found is None:
             raise ProvisioningError(
-                f"there is no CSI driver {name} beside this manager", after_s=5.0
+                f"there is no CSI driver {name} on this manager's host", after_s=5.0
             )
         return found
 
@@ -119,7 +119,7 @@ class CsiProvisioner(Provisioner):
         return _made(driver.name, volume, claim, _secrets(parameters, marks), kind, noted)
 
     async def _attributes(self, driver: Driver, claim: Object) -> dict[str, str]:
-        """Those of the VolumeAttributesClass that the claim names."""
+        """Return the parameters of the claim's VolumeAttributesClass."""
         name = claim["spec"].get("volumeAttributesClassName")
         if not name:
             return {}
@@ -129,7 +129,7 @@ class CsiProvisioner(Provisioner):
         return found.get("parameters") or {}
 
     async def _topology(self, driver: str, node: str, storage_class: Object, volume: str) -> Any:
-        """That of the node, where one is chosen; else what the class allows; else all there is."""
+        """Return the topology of the selected node, else the class's, else every segment."""
         from cluster.csi import csi_pb2
 
         if node:
@@ -142,7 +142,7 @@ class CsiProvisioner(Provisioner):
         return csi_pb2.TopologyRequirement(requisite=found, preferred=found)
 
     async def _of_node(self, driver: str, node: str) -> dict[str, str]:
-        """By the keys that its driver has named."""
+        """Return a node's values for the topology keys that its driver registered."""
         csi_node = await self.informers.ask(CSI_NODES, node)
         listed = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
         keys = next((d.get("topologyKeys") or () for d in listed if d["name"] == driver), None)
@@ -172,7 +172,7 @@ class CsiProvisioner(Provisioner):
 
 
 async def content_source(client: Client, claim: Object) -> Any:
-    """The data source of the new volume. Raises ProvisioningError while it is not ready."""
+    """Return the data source of a new volume. Raises ProvisioningError until it is ready."""
     from cluster.csi import csi_pb2
 
     source = claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef")
@@ -217,7 +217,7 @@ def _made(
     kind: str,
     annotations: dict[str, str],
 ) -> ProvisionedVolume:
-    """Pure: the PersistentVolume's parts from what the driver has answered."""
+    """Build the parts of a PersistentVolume from the driver's response."""
     csi: Object = {"driver": driver, "volumeHandle": volume.volume_id}
     if volume.volume_context:
         csi["volumeAttributes"] = dict(volume.volume_context)
@@ -239,13 +239,13 @@ _SECRET_FIELDS = {
 
 
 def _secrets(parameters: dict[str, str], marks: dict[str, str]) -> Object:
-    """The volume's own references to them, by the fields of its spec."""
+    """Return the volume's Secret references, by the name of their spec field."""
     found = {f: csi_drivers.secret_ref(parameters, u, marks) for f, u in _SECRET_FIELDS.items()}
     return {field: reference for field, reference in found.items() if reference is not None}
 
 
 def _size(made: str, asked: str) -> str:
-    """As it was asked for, where it is that."""
+    """Return the volume's size, in the claim's notation if it is equal."""
     return asked if quantity.parse(made) == quantity.parse(asked) else made
 
 

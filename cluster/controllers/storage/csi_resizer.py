@@ -1,4 +1,4 @@
-"""Expands volumes of CSI drivers whose claims were enlarged (external-resizer)."""
+"""Expands CSI volumes whose claims request more storage, like upstream's external-resizer."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.meta import Object
 
 
 class CsiResizer(VolumeExpander):
-    """`config["csi_folder"]`: where the sockets of drivers are; off without it."""
+    """Enabled by `config["csi_folder"]`, the directory with the drivers' sockets."""
 
     name = "csi-resizer"
     account = "csi-controller"
@@ -27,14 +27,14 @@ class CsiResizer(VolumeExpander):
         return await self._drivers.get(volume["spec"]["csi"]["driver"]) is not None
 
     async def expand(self, volume: Object, size: str) -> bool:
-        """Drivers that expand volumes only on nodes are left to the kubelets."""
+        """Expand a volume. Drivers that expand only on the node are left to the kubelet."""
         from cluster.csi import capability, csi_pb2
         from cluster.csi.driver import CsiError
 
         csi = volume["spec"]["csi"]
         driver = await self._drivers.get(csi["driver"])
         if driver is None:
-            raise NotExpanded(f"there is no CSI driver {csi['driver']} beside this manager")
+            raise NotExpanded(f"there is no CSI driver {csi['driver']} on this manager's host")
         rpcs = csi_pb2.ControllerServiceCapability.RPC
         try:
             if not await driver.controller_can(rpcs.EXPAND_VOLUME):

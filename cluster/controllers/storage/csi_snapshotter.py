@@ -1,7 +1,7 @@
-"""Snapshots of CSI volumes: bound to their contents, made and deleted by the drivers.
+"""Creates, binds and deletes snapshots of CSI volumes.
 
-As upstream's snapshot-controller and csi-snapshotter together. The kinds are custom resources:
-they are made once there is a driver that can make snapshots.
+This combines upstream's snapshot-controller and csi-snapshotter. The snapshot CRDs are installed
+once a driver supports snapshots.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _RETRY_S, _POLL_S = 2.0, 5.0
 
 
 class Problem(Exception):
-    """Told in the snapshot's status; tried again."""
+    """An error that is reported in the snapshot's status and retried."""
 
 
 class CsiSnapshotter(Controller):
-    """Keys are those of snapshots, and "content:NAME"."""
+    """The snapshot controller. Its keys are snapshot keys and "content:NAME"."""
 
     name = "csi-snapshotter"
     account = "csi-controller"
@@ -50,7 +50,7 @@ class CsiSnapshotter(Controller):
         self._drivers = CsiDrivers(context.config["csi_folder"])
 
     def watches(self) -> Sequence[Watch]:
-        """None yet: the kinds may not be there (see `background`)."""
+        """Return no watches, because the CRDs may not exist yet. See `background`."""
         return []
 
     async def background(self) -> None:
@@ -70,7 +70,7 @@ class CsiSnapshotter(Controller):
         try:
             return await self._is_wanted() and await snapshots.install(self.client)
         except (ApiError, ClientError) as error:
-            log.warning("the kinds of snapshots are not there yet: %s", error)
+            log.warning("failed to install the snapshot CRDs, will retry: %s", error)
             return False
 
     async def _is_wanted(self) -> bool:
@@ -172,7 +172,7 @@ class CsiSnapshotter(Controller):
         }
         marks = csi_drivers.marks_of_snapshot(content)
         secret = csi_drivers.secret_ref(given.get("parameters") or {}, "snapshotter", marks)
-        if secret is not None:  # the class may be gone by the time it is deleted
+        if secret is not None:  # The class may be gone when the snapshot is deleted.
             notes = csi_drivers.note_secret(secret, _DELETE_SECRET)
             content["metadata"]["annotations"] = notes
         try:
@@ -193,7 +193,7 @@ class CsiSnapshotter(Controller):
         return volume
 
     async def _class(self, name: str, driver: str) -> Object:
-        """The one named, or the driver's default."""
+        """Return the named VolumeSnapshotClass, or the driver's default class."""
         if name:
             found = await self.client.find(CLASSES, name)
             if found is None or found["driver"] != driver:
@@ -211,7 +211,7 @@ class CsiSnapshotter(Controller):
         return chosen[0]
 
     async def _end(self, snapshot: Object) -> Result | None:
-        """A content whose policy is Delete goes first."""
+        """Finalize a snapshot. Content with the Delete policy is deleted first."""
         if BOUND not in meta.finalizers(snapshot):
             return None
         name = (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName")

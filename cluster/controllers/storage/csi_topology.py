@@ -1,4 +1,4 @@
-"""In which topologies a CSI driver may create a volume. Pure."""
+"""Computes the topology segments in which a CSI driver may create a volume. Pure."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 Segments = frozenset[tuple[str, str]]
-"""The labels that make out one part, such as a zone."""
+"""The labels that identify one segment, such as a zone."""
 
 
 def of_nodes(
     driver: str, csi_nodes: Iterable[Object], node: Callable[[str], Object | None]
 ) -> set[Segments]:
-    """Each part that the driver is in, by the labels of its nodes."""
+    """Return the segments that the driver runs in, from the labels of its nodes."""
     found = set()
     for csi_node in csi_nodes:
         metadata = (node(meta.name(csi_node)) or {"metadata": {}})["metadata"]
@@ -29,7 +29,7 @@ def of_nodes(
 
 
 def allowed(storage_class: Object) -> set[Segments]:
-    """Of a class's allowedTopologies: terms are alternatives, and so are the values of a key."""
+    """Return the segments in a class's allowedTopologies. Terms and values are alternatives."""
     found = set()
     for term in storage_class.get("allowedTopologies") or ():
         expressions = term.get("matchLabelExpressions") or ()
@@ -39,7 +39,7 @@ def allowed(storage_class: Object) -> set[Segments]:
 
 
 def in_turn(parts: Iterable[Segments], volume: str) -> Sequence[Mapping[str, str]]:
-    """Best first: another one for each volume, and the same whenever it is tried again."""
+    """Order segments by preference, rotated by volume name so that retries are stable."""
     ordered = [dict(sorted(part)) for part in sorted(parts, key=sorted)]
     start = zlib.crc32(volume.encode()) % len(ordered) if ordered else 0
     return [*ordered[start:], *ordered[:start]]

@@ -1,4 +1,4 @@
-"""Creates the claims of generic ephemeral volumes; their pods own them."""
+"""Creates the claims of generic ephemeral volumes, owned by their pods."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ class EphemeralVolumeController(Controller):
             raise
 
     def _refuse(self, pod: Object, claim: Object) -> None:
-        """Another owner's claim has the name: the pod must not get its data."""
+        """Report that the claim's name is taken. The pod must not get another owner's data."""
         name = claim["metadata"]["name"]
         message = f"PVC {name} was not created for pod {meta.key(pod)} (pod is not owner)"
         self.events.event(pod, "Warning", "FailedCreate", message)
 
 
 def claims(pod: Object) -> list[Object]:
-    """The claims of the pod's ephemeral volumes (pure)."""
+    """Return the claims for a pod's ephemeral volumes."""
     found = []
     for volume in pod["spec"].get("volumes") or ():
         template = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
@@ -76,7 +76,7 @@ def claims(pod: Object) -> list[Object]:
 
 
 def _that_need_claims(pod: Object) -> Iterable[str]:
-    """Most pods have no such volume: they are not worth a place in the queue."""
+    """Yield a pod's key only if it has ephemeral volumes, which most pods do not."""
     volumes = pod["spec"].get("volumes") or ()
     return [meta.key(pod)] if any(volume.get("ephemeral") for volume in volumes) else []
 

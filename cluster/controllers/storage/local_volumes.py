@@ -1,7 +1,7 @@
-"""The embedded provisioner `raykube.io/local`: volumes on the disks of nodes.
+"""The built-in provisioner `raykube.io/local`, for volumes on the disks of nodes.
 
-Which node a volume is on is decided here; the kubelet there makes and removes it, and says on its
-Node what it holds (`machinery.local_volumes`). A volume of a node that is gone is gone with it.
+This controller chooses the node. That node's kubelet creates and removes the volume and lists it on
+the Node object (`machinery.local_volumes`). Deleting a node also loses its volumes.
 """
 
 from __future__ import annotations
@@ -31,8 +31,11 @@ _SINGLE_NODE = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
 class LocalVolumeProvisioner(Provisioner):
-    """`config["default_storage_class"]`: make the class `local`, the default, unless it is there
-    or a cluster's administrator has removed it while this leads."""
+    """Provisions local volumes.
+
+    With `config["default_storage_class"]`, it creates the default class `local` once per leadership
+    term, unless the class exists.
+    """
 
     name = "local-volume-provisioner"
     account = "local-volume-provisioner"
@@ -45,7 +48,7 @@ class LocalVolumeProvisioner(Provisioner):
         return driver == local_volumes.PROVISIONER
 
     def _keys_of_node(self, node: Object) -> Iterable[str]:
-        """Volumes that may have been removed there; of a new node, nothing."""
+        """Yield the volumes that the node may have removed."""
         released = local_volumes.names_in(node, local_volumes.RELEASED)
         ending = [
             meta.name(volume)
@@ -62,15 +65,15 @@ class LocalVolumeProvisioner(Provisioner):
                     await self.clock.sleep(RETRY_S)
 
     async def _made(self, resource: str, obj: Object) -> bool:
-        """Whether it is there, or cannot be."""
+        """Create an object. Return False if the attempt should be retried."""
         try:
             await self.client.create(resource, obj)
         except ClientError:
             return False
         except ApiError as error:
             if error.reason != "AlreadyExists":
-                log.warning("cannot make %s: %s", meta.name(obj), error)
-            return error.code < 500 and error.code != 403  # the roles may not be there yet
+                log.warning("failed to create %s: %s", meta.name(obj), error)
+            return error.code < 500 and error.code != 403  # The RBAC roles may not exist yet.
         return True
 
     async def make(
@@ -97,7 +100,7 @@ class LocalVolumeProvisioner(Provisioner):
         return ProvisionedVolume({"csi": csi}, size, {"required": {"nodeSelectorTerms": terms}})
 
     def _node(self, claim: Object, storage_class: Object, name: str) -> Object:
-        """The scheduler's, or (for classes that do not wait) one of those that take pods."""
+        """Return the scheduler's node or, with immediate binding, pick a schedulable node."""
         nodes = self.informers.of("nodes")
         if name:
             node = nodes.get(name)
@@ -111,7 +114,7 @@ class LocalVolumeProvisioner(Provisioner):
         return max(found, key=lambda n: _rank(uid, meta.name(n)))
 
     async def unmake(self, volume: Object) -> bool:
-        """Its node is asked to remove it, and says when it has."""
+        """Ask the volume's node to remove it. Return True once the node reports that it has."""
         handle, hostname = local_volumes.handle_of(volume), local_volumes.node_of(volume)
         page = await self.client.list(
             "nodes", label_selector=f"{local_volumes.HOSTNAME}={hostname}"
@@ -127,7 +130,7 @@ class LocalVolumeProvisioner(Provisioner):
         return True
 
     async def _tell(self, node: Object, released: set[str]) -> None:
-        """With the version that was read, so that no other change of the list is lost."""
+        """Write the node's list of released volumes, with a precondition against lost updates."""
         text = local_volumes.listed(released) or None
         metadata = {"annotations": {local_volumes.RELEASED: text}}
         metadata["resourceVersion"] = node["metadata"]["resourceVersion"]
@@ -135,7 +138,7 @@ class LocalVolumeProvisioner(Provisioner):
 
 
 def _never(reason: str) -> ProvisioningError:
-    """No node will do: the scheduler is told at once, and tells it on the pod."""
+    """Return an error that no node can fix. The scheduler reports it on the pod."""
     return ProvisioningError(reason, reschedule=True, after_s=300.0)
 
 
@@ -145,7 +148,7 @@ def _hostname(node: Object) -> str:
 
 
 def _rank(uid: str, node: str) -> bytes:
-    """Claims spread over nodes, and a claim that is tried again gets the same one."""
+    """Rank a node for a claim. Claims spread over nodes, and retries pick the same node."""
     return hashlib.sha256(f"{uid}/{node}".encode()).digest()
 
 

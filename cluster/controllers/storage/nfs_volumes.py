@@ -1,8 +1,7 @@
-"""The embedded provisioner `raykube.io/nfs`: each claim has a folder of its own on one NFS share.
+"""The built-in provisioner `raykube.io/nfs`, which gives each claim a directory on an NFS share.
 
-The share is that of the StorageClass: parameters `server` and `share`. The folder is made, and
-removed with all that is in it, through a mount of the share that lasts no longer than that; so the
-controller manager must run as root, with mount.nfs.
+The StorageClass parameters `server` and `share` name the share. The controller mounts it briefly to
+create or remove a directory, so the controller manager must run as root and have mount.nfs.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from cluster.machinery.meta import Object
 PROVISIONER = "raykube.io/nfs"
 _REMOVAL_S = 60.0
 _LATER_S = 300.0
-"""The delay before a retry if a user has to correct something first."""
+"""The retry delay for errors that a user has to fix."""
 
 
 class NfsVolumeProvisioner(Provisioner):
@@ -46,9 +45,7 @@ class NfsVolumeProvisioner(Provisioner):
             )
         spec = claim["spec"]
         if spec.get("volumeMode") == "Block" or spec.get("dataSource") or spec.get("dataSourceRef"):
-            raise ProvisioningError(
-                "NFS volumes are folders that start out empty", after_s=_LATER_S
-            )
+            raise ProvisioningError("NFS volumes do not support data sources", after_s=_LATER_S)
         try:
             async with _mounted(server, share, storage_class.get("mountOptions") or ()) as root:
                 await nfs.run("mkdir", "-p", "-m", "0777", f"{root}/{name}", timeout_s=nfs.MOUNT_S)
@@ -58,12 +55,12 @@ class NfsVolumeProvisioner(Provisioner):
         return ProvisionedVolume({"nfs": source}, spec["resources"]["requests"]["storage"])
 
     async def unmake(self, volume: Object) -> bool:
-        """Only the folder that `make` named, whatever the volume says by now."""
+        """Remove a volume's directory, but only if its path is still the one that `make` chose."""
         source, name = volume["spec"]["nfs"], volume["metadata"]["name"]
         share, folder = os.path.split(source["path"])
         if folder != name:
             raise ProvisioningError(
-                f"{source['path']} is not the folder of {name}", after_s=_LATER_S
+                f"{source['path']} is not the directory of {name}", after_s=_LATER_S
             )
         try:
             options = volume["spec"].get("mountOptions") or ()
@@ -76,7 +73,7 @@ class NfsVolumeProvisioner(Provisioner):
 
 @asynccontextmanager
 async def _mounted(server: str, share: str, options: Any) -> AsyncIterator[str]:
-    """The share, for the block."""
+    """Mount the share for the duration of the block."""
     root = tempfile.mkdtemp(prefix="raykube-nfs-")
     try:
         await nfs.mount(server, share, root, options)

@@ -1,8 +1,8 @@
-"""Persistent volumes: claims and volumes are bound to one another, both ways, and released.
+"""Binds PersistentVolumeClaims to PersistentVolumes, and releases volumes.
 
-The volume's claimRef comes first and decides; what else is written follows from it, so that a
-crash between two writes is put right by looking again. Volumes are made by provisioners outside;
-what they need to know is written on the claim.
+The volume's claimRef is written first and is authoritative. All other writes follow from it, so the
+next reconciliation repairs a crash between two writes. Provisioners create the volumes, based on
+annotations that this controller adds to the claim.
 """
 
 from __future__ import annotations
@@ -25,8 +25,11 @@ OLD_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 
 
 class PersistentVolumeBinder(Controller):
-    """Keys are those of claims, and "volume:NAME". One worker: two claims never race for one
-    volume within this process, and across processes the volume's version decides."""
+    """The volume binder. Its keys are claim keys and "volume:NAME".
+
+    A single worker prevents two claims from racing for a volume within this process. Between
+    processes, the volume's resource version decides.
+    """
 
     name = "persistentvolume-binder"
     account = "persistent-volume-binder"
@@ -50,7 +53,9 @@ class PersistentVolumeBinder(Controller):
         return [meta.key(claim), *([f"volume:{volume}"] if volume else [])]
 
     def _keys_of_volume(self, volume: Object) -> list[str]:
-        """A free volume may be what some claim waits for."""
+        """Return a volume's key and its claim's, or those of all pending claims if it is
+        unbound.
+        """
         keys = [f"volume:{meta.name(volume)}"]
         reference = volume["spec"].get("claimRef")
         if reference:
@@ -94,7 +99,7 @@ class PersistentVolumeBinder(Controller):
             await self._write_phase(claim, {"phase": "Lost"})
 
     async def _bind_named(self, claim: Object, volume: Object, completed: bool) -> None:
-        """A free volume that the claim asks for by name must fit it all the same."""
+        """Bind a claim to the volume that it names, provided that the volume matches."""
         settled = completed or volume["spec"].get("claimRef")
         wrong = None if settled else matching.mismatch(volume, claim)
         if wrong is None:
@@ -150,7 +155,7 @@ class PersistentVolumeBinder(Controller):
         self.events.event(claim, "Normal", "ExternalProvisioning", message)
 
     async def _bind(self, claim: Object, volume: Object) -> None:
-        """Volume, its phase, claim, its phase: each step only if it is still to be done."""
+        """Update the volume, its phase, the claim and its phase, skipping steps already done."""
         volume = await self._bind_volume(claim, volume)
         await self._write_volume_phase(volume, "Bound")
         annotations = claim["metadata"].get("annotations") or {}
@@ -161,7 +166,8 @@ class PersistentVolumeBinder(Controller):
             spec = {**claim["spec"], "volumeName": meta.name(volume)}
             claim = await self.client.update(CLAIMS, {**claim, "metadata": metadata, "spec": spec})
         status = {"phase": "Bound", "accessModes": volume["spec"].get("accessModes") or []}
-        if (claim.get("status") or {}).get("phase") != "Bound":  # later it grows with its volume
+        # After binding, the expander updates the capacity.
+        if (claim.get("status") or {}).get("phase") != "Bound":
             status["capacity"] = dict(volume["spec"].get("capacity") or {})
             if attributes := volume["spec"].get("volumeAttributesClassName"):
                 status["currentVolumeAttributesClassName"] = attributes
@@ -194,14 +200,13 @@ class PersistentVolumeBinder(Controller):
         key = f"{reference['namespace']}/{reference['name']}"
         claim = self._claims.get(key)
         if claim is None or claim["metadata"]["uid"] != reference["uid"]:
-            # A release cannot be taken back, so the server is asked, not the cache alone.
+            # A release is irreversible, so confirm with the API server.
             claim = await self.client.find(CLAIMS, reference["name"], reference["namespace"])
         if claim is None or claim["metadata"]["uid"] != reference["uid"]:
             await self._release(volume)
 
     async def _release(self, volume: Object) -> None:
-        """What becomes of its data is for the reclaim policy: Retain keeps it, Delete is done by
-        the volume's own provisioner, who waits for this phase."""
+        """Mark a volume Released. With the Delete policy, its provisioner then deletes it."""
         await self._write_volume_phase(volume, "Released")
 
     async def _write_volume_phase(self, volume: Object, phase: str) -> None:

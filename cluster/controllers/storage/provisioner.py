@@ -1,7 +1,7 @@
-"""Dynamic provisioning: a volume for each claim that asks this driver, and its end by policy.
+"""The base of dynamic provisioners, which create volumes for claims and reclaim them.
 
-As upstream's external-provisioner. The volume's name follows from the claim's uid, so that a try
-that is repeated finds what an earlier one made.
+As in upstream's external-provisioner, a volume is named after its claim's UID, so a retry finds the
+volume from an earlier attempt.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ ASKED = (
 )
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 _LOOK_S = 5.0
-"""How often is looked whether a driver is here now."""
+"""How often to check whether a missing driver has appeared."""
 
 
 class ProvisioningError(Exception):
-    """The driver cannot make the volume now. An event says why, and it is tried again later."""
+    """The driver cannot create the volume now. The error becomes an event and is retried."""
 
     def __init__(self, message: str, *, reschedule: bool = False, after_s: float = 15.0) -> None:
-        """`reschedule`: the node that the scheduler chose will not do: let it choose again."""
+        """With `reschedule`, the scheduler is asked to select another node."""
         super().__init__(message)
         self.reschedule = reschedule
         self.after_s = after_s
@@ -40,7 +40,7 @@ class ProvisioningError(Exception):
 
 @dataclass(frozen=True)
 class ProvisionedVolume:
-    """What a driver made: parts of the volume's spec, and its size as a quantity."""
+    """A provisioned volume: parts of its spec, and its size as a quantity."""
 
     source: Object
     size: str
@@ -49,7 +49,7 @@ class ProvisionedVolume:
 
 
 class Provisioner(Controller):
-    """Keys are those of claims, and "volume:NAME". `serves` says which drivers' they are."""
+    """Base class. Its keys are claim keys and "volume:NAME". `serves` selects the drivers."""
 
     finalizer: str
 
@@ -63,17 +63,17 @@ class Provisioner(Controller):
         raise NotImplementedError
 
     async def is_here(self, driver: str) -> bool:
-        """False: a provisioner of the driver's own makes its volumes, if anybody does."""
+        """Whether this controller can reach the driver. If not, the driver may have a sidecar."""
         return True
 
     async def make(
         self, name: str, claim: Object, storage_class: Object, node: str
     ) -> ProvisionedVolume:
-        """Raises ProvisioningError. `node`: of the first pod that uses it; "" if not known."""
+        """Create a volume. `node` is the selected node, or "". Raises ProvisioningError."""
         raise NotImplementedError
 
     async def unmake(self, volume: Object) -> bool:
-        """False: not yet; the controller is called again when something changes."""
+        """Delete a volume's storage. Return False to be called again after the next change."""
         raise NotImplementedError
 
     def watches(self) -> Sequence[Watch]:
@@ -107,7 +107,7 @@ class Provisioner(Controller):
         return None
 
     def _is_asked(self, claim: Object) -> bool:
-        """The volume binder's mark comes when nothing that is there already will do."""
+        """Whether the binder found no matching volume and requested one from this provisioner."""
         if claim["metadata"].get("deletionTimestamp") or claim["spec"].get("volumeName"):
             return False
         marks = claim["metadata"].get("annotations") or {}
@@ -168,7 +168,7 @@ class Provisioner(Controller):
             return False
 
     async def _delete(self, volume: Object) -> None:
-        """Its finalizer keeps it until what it stands for is gone."""
+        """Delete a PersistentVolume. Its finalizer keeps it until the storage is removed."""
         uid = volume["metadata"]["uid"]
         try:
             await self.client.delete(VOLUMES, meta.name(volume), uid=uid)
@@ -194,7 +194,7 @@ def _waits(storage_class: Object) -> bool:
 def describe(
     name: str, claim: Object, storage_class: Object, made: ProvisionedVolume, finalizer: str
 ) -> Object:
-    """The PersistentVolume, reserved for its claim. Pure."""
+    """Build the PersistentVolume, pre-bound to its claim."""
     metadata, spec = claim["metadata"], copy.deepcopy(claim["spec"])
     reference = {
         "apiVersion": "v1",

@@ -1,4 +1,4 @@
-"""The kinds of snapshots: custom resources of snapshot.storage.k8s.io/v1."""
+"""The CRDs of snapshot.storage.k8s.io/v1."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def definitions() -> list[Object]:
 
 
 async def install(client: Client) -> bool:
-    """Make the kinds that are missing. Whether the API serves all of them."""
+    """Create the missing CRDs. Return whether all of them are established."""
     served = True
     for wanted in definitions():
         try:

@@ -1,11 +1,11 @@
-"""Claims that ask for more than their volume has: the volume grows, then its file system.
+"""Expands volumes whose claims request more storage.
 
-As upstream's resizer: the volume first (`expand`, by its driver), then its capacity, then the
-claim waits (FileSystemResizePending) for the node to grow what stands there. A claim whose volume
-needs nothing of a node has the new size at once.
+As in upstream's resizer, the driver expands the volume (`expand`), its capacity is updated, and the
+claim then waits (FileSystemResizePending) for the node to grow the file system. If the node has
+nothing to do, the claim gets the new size immediately.
 
-`allocatedResourceStatuses` says whose turn it is, and what can never be done. A user may then ask
-for a smaller size, as long as that is more than the claim has.
+`allocatedResourceStatuses` shows the current step, or that the request is infeasible. A user may
+then request a smaller size, as long as it exceeds the claim's current capacity.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ NODE, NODE_INFEASIBLE = "NodeResizePending", "NodeResizeInfeasible"
 
 
 class NotExpanded(Exception):
-    """The volume did not grow; an event says why, and it is tried again."""
+    """The expansion failed. The error becomes an event and is retried."""
 
     def __init__(self, text: str, *, is_infeasible: bool = False) -> None:
-        """`is_infeasible`: it will never have this size."""
+        """`is_infeasible` means that the volume can never reach this size."""
         super().__init__(text)
         self.is_infeasible = is_infeasible
 
 
 class VolumeExpander(Controller):
-    """Volumes of the embedded provisioner. Other drivers' have a resizer of their own."""
+    """Expands volumes of the built-in provisioner. Other drivers have their own resizers."""
 
     name = "persistentvolume-expander"
     account = "expand-controller"
@@ -56,11 +56,11 @@ class VolumeExpander(Controller):
         return local_volumes.is_local(volume)
 
     async def is_here(self, volume: Object) -> bool:
-        """False: a resizer of the volume's driver expands it, if anybody does."""
+        """Whether this controller can reach the driver. If not, the driver may have a sidecar."""
         return True
 
     async def expand(self, volume: Object, size: str) -> bool:
-        """Whether a node has to do its part. Raises NotExpanded."""
+        """Expand a volume and return whether the node must resize it too. Raises NotExpanded."""
         return True
 
     async def reconcile(self, key: str) -> Result | None:
@@ -89,14 +89,14 @@ class VolumeExpander(Controller):
             self.events.event(claim, "Warning", "VolumeResizeFailed", text)
             return Result(_RETRY_S)
         spec = {"capacity": {**volume["spec"]["capacity"], "storage": wanted}}
-        # The claim first: a node that sees the new size may be done before the next line.
+        # Update the claim first: a node that sees the new size may finish before the next write.
         await self._tell(claim, wanted, now_s, on_node=on_node)
         await self.client.patch(VOLUMES, meta.name(volume), {"spec": spec})
         return None
 
     async def _begin(self, claim: Object, size: str, now_s: float) -> Object:
         if meta.condition_is(claim, RESIZING) and _is_at(claim, size, CONTROLLER_INFEASIBLE):
-            return claim  # tried again
+            return claim  # The expansion is being retried.
         new = copy.deepcopy(claim)
         meta.set_condition(new, {"type": RESIZING, "status": "True"}, now_s)
         return await self._set_step(new, size, CONTROLLER)
@@ -123,7 +123,7 @@ class VolumeExpander(Controller):
 
 
 def _note_step(status: Object, size: str, step: str) -> None:
-    """In place. No step: it is done."""
+    """Record the expansion's size and step in the status. An empty step means done."""
     status["allocatedResources"] = {**(status.get("allocatedResources") or {}), "storage": size}
     statuses = {**(status.get("allocatedResourceStatuses") or {}), "storage": step}
     status["allocatedResourceStatuses"] = {name: each for name, each in statuses.items() if each}
@@ -136,9 +136,7 @@ def _is_at(claim: Object, size: str, step: str) -> bool:
 
 
 def is_due(claim: Object, volume: Object) -> bool:
-    """Whether the volume is smaller than the claim wants, or its node could not give it its size
-    and another one is wanted now.
-    """
+    """Whether the claim requests more than the volume has, or less after an infeasible resize."""
     wanted = quantity.parse(claim["spec"]["resources"]["requests"]["storage"])
     has = quantity.parse(volume["spec"]["capacity"]["storage"])
     statuses = (claim.get("status") or {}).get("allocatedResourceStatuses") or {}

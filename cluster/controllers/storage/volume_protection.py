@@ -1,4 +1,4 @@
-"""Protection of claims and volumes: what is in use is deleted only when it is not any more."""
+"""Finalizers that delay the deletion of claims, volumes and classes while they are in use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ATTRIBUTES_FINALIZER = "kubernetes.io/vac-protection"
 
 
 class ClaimProtection(Controller):
-    """A claim has the finalizer until no pod uses it that has not ended."""
+    """Keeps a claim's finalizer while any unfinished pod uses the claim."""
 
     name = "persistentvolumeclaim-protection"
     account = "pvc-protection-controller"
@@ -35,7 +35,7 @@ class ClaimProtection(Controller):
             return None
         used = any(map(_uses, self._pods.by_index("claim", key)))
         if pods.is_deleting(claim) and not used:
-            # The cache may not show a pod yet that was made a moment ago.
+            # The cache may not have a pod that was just created.
             namespace = meta.namespace(claim)
             every = (await self.client.list("pods", namespace))["items"]
             used = any(_uses(pod) and key in claims_of(pod) for pod in every)
@@ -44,7 +44,7 @@ class ClaimProtection(Controller):
 
 
 class VolumeProtection(Controller):
-    """A volume has the finalizer while it is bound."""
+    """Keeps a volume's finalizer while the volume is bound."""
 
     name = "persistentvolume-protection"
     account = "pv-protection-controller"
@@ -61,7 +61,7 @@ class VolumeProtection(Controller):
 
 
 class AttributesClassProtection(Controller):
-    """A VolumeAttributesClass has the finalizer until no claim or volume names it."""
+    """Keeps a VolumeAttributesClass's finalizer while any claim or volume refers to it."""
 
     name = "volumeattributesclass-protection"
     account = "volumeattributesclass-protection-controller"
@@ -79,7 +79,7 @@ class AttributesClassProtection(Controller):
 
 
 def _classes_of(obj: Object) -> Iterable[str]:
-    """What a claim or volume has, has had until now, or is to get."""
+    """Return the requested, current and target classes of a claim or volume."""
     status = obj.get("status") or {}
     names = {
         obj["spec"].get("volumeAttributesClassName"),
@@ -92,7 +92,7 @@ def _classes_of(obj: Object) -> Iterable[str]:
 async def _keep(
     controller: Controller, resource: str, obj: Object, finalizer: str, used: bool
 ) -> None:
-    """Add the finalizer to what lives; take it off what is being deleted and not in use."""
+    """Add the finalizer to a live object, or remove it from an unused terminating one."""
     present: list[str] = obj["metadata"].get("finalizers") or []
     if pods.is_deleting(obj) and not used and finalizer in present:
         wanted = [each for each in present if each != finalizer]
@@ -105,7 +105,7 @@ async def _keep(
 
 
 def claims_of(pod: Object) -> Iterable[str]:
-    """Keys of the claims that the pod's volumes name; ephemeral ones are named after the pod."""
+    """Return the keys of a pod's claims. Ephemeral claims are named after the pod."""
     metadata = pod["metadata"]
     names = []
     for volume in (pod.get("spec") or {}).get("volumes") or ():
@@ -117,6 +117,6 @@ def claims_of(pod: Object) -> Iterable[str]:
 
 
 def _uses(pod: Object) -> bool:
-    """A pod that has no node yet and is being deleted will never use anything."""
+    """Whether a pod holds its claims. Finished pods and deleted unscheduled pods do not."""
     waits = pods.is_deleting(pod) and not pods.node_name(pod)
     return not pods.is_terminated(pod) and not waits

@@ -1,1 +1,1 @@
-"""Pods that run on, or until they succeed: a controller per kind, its decisions beside it."""
+"""The workload controllers, one per kind, each with its pure decision logic next to it."""

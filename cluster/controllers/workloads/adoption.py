@@ -1,4 +1,4 @@
-"""Taking and giving up control of objects by their labels (upstream's ControllerRefManager)."""
+"""Adopts and releases objects by their labels, like upstream's ControllerRefManager."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from cluster.machinery.status import ApiError, not_found
 
 
 def indexer(obj: Object) -> list[str]:
-    """For an index by controller: its uid, or `orphan/NAMESPACE`."""
+    """Return an object's index value: its controller's UID, or `orphan/NAMESPACE`."""
     reference = meta.controller_of(obj)
     return [reference["uid"] if reference else f"orphan/{meta.namespace(obj)}"]
 
 
 def owner_of(kind: str) -> Callable[[Object], list[str]]:
-    """For a watch: the key of the owner of an object, if that is a `kind`."""
+    """Return a watch mapping from an object to its owner's key, for owners of `kind`."""
 
     def keys(obj: Object) -> list[str]:
         owner = meta.controller_of(obj)
@@ -30,9 +30,7 @@ def owner_of(kind: str) -> Callable[[Object], list[str]]:
 
 
 def candidates(children: Informer, owner: Object) -> list[Object]:
-    """Those that are the owner's by reference, and the orphans of its namespace. They are indexed
-    by `controller`: see `indexer`.
-    """
+    """Return the owner's children and the orphans in its namespace, from the controller index."""
     return [
         *children.by_index("controller", owner["metadata"]["uid"]),
         *children.by_index("controller", f"orphan/{meta.namespace(owner)}"),
@@ -40,7 +38,7 @@ def candidates(children: Informer, owner: Object) -> list[Object]:
 
 
 def selector_of(owner: Object) -> selectors.LabelSelector:
-    """What it selects; a ReplicationController's selector is a plain map of labels."""
+    """Return the owner's selector. A ReplicationController's is a plain map of labels."""
     given = (owner.get("spec") or {}).get("selector")
     if owner["kind"] == "ReplicationController":
         return selectors.from_labels(given) if given else selectors.NOTHING
@@ -50,8 +48,7 @@ def selector_of(owner: Object) -> selectors.LabelSelector:
 async def claim(
     client: Client, owner: Object, children: Iterable[Object], resource: str
 ) -> list[Object]:
-    """The children that `owner` controls afterwards: matching orphans are adopted, owned ones
-    that no longer match are released."""
+    """Adopt matching orphans, release children that no longer match, and return the children."""
     selector = selector_of(owner)
     deleting = bool(owner["metadata"].get("deletionTimestamp"))
     mine: list[Object] = []
@@ -76,7 +73,7 @@ async def claim(
 
 
 async def _still_there(client: Client, owner: Object) -> None:
-    """Adoption for an owner that is gone would undo an orphaning; so ask, not the cache."""
+    """Confirm with the API server that the owner exists, or adopting could undo an orphaning."""
     resource = resource_for(owner)
     metadata = owner["metadata"]
     fresh = await client.get(resource, metadata["name"], metadata.get("namespace", ""))
@@ -105,7 +102,7 @@ async def _release(client: Client, owner: Object, child: Object, resource: str) 
 
 
 async def _patch(client: Client, child: Object, patch: Object, resource: str) -> Object | None:
-    """None if the child is gone, or another object has its name by now (422 or 409)."""
+    """Patch a child. Return None if it is gone or its name was reused (422 or 409)."""
     metadata = child["metadata"]
     try:
         return await client.patch(

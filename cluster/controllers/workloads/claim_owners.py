@@ -1,7 +1,6 @@
-"""Who owns the claims of a StatefulSet, by its persistentVolumeClaimRetentionPolicy. Pure.
+"""Computes the owners of a StatefulSet's claims from its retention policy. Pure.
 
-The deletion of an owner takes the claim, and its data, along. So references that the controller
-does not know are left alone.
+Deleting an owner also deletes the claim and its data, so unknown references are left unchanged.
 """
 
 from __future__ import annotations
@@ -15,18 +14,18 @@ from cluster.machinery.meta import Object
 def corrected(
     claim: Object, owner: Object, pod: Object, wanted: Object | None
 ) -> list[Object] | None:
-    """The owner references that the claim is to get; None if it keeps those that it has.
+    """Return the claim's new owner references, or None if they should not change.
 
-    `wanted`: the set or the pod that is to own it, if any.
+    `wanted` is the StatefulSet or pod that should own the claim, if any.
     """
     present = claim["metadata"].get("ownerReferences") or []
     ours = [reference for reference in present if _is_of(reference, (owner, pod))]
     uids = {owner["metadata"]["uid"], pod["metadata"]["uid"]}
     if any(reference["uid"] not in uids for reference in ours):
-        return None  # an earlier set of this name owned it: that is for the garbage collector
+        return None  # Owned by an earlier set with this name; the garbage collector handles that.
     others = [reference for reference in present if reference not in ours]
     if _deletes(owner) and any(reference.get("controller") for reference in others):
-        return others if ours else None  # two controllers would fight for it
+        return others if ours else None  # Two controllers would compete for the claim.
     right = [meta.owner_reference(wanted)] if wanted else []
     return None if ours == right else [*others, *right]
 

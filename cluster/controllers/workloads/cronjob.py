@@ -1,4 +1,4 @@
-"""CronJob: a Job at every time of a schedule, named after that time so that it is made once."""
+"""The CronJob controller. Each Job is named after its scheduled time, so it is created once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CRONJOBS, JOBS = "cronjobs.batch", "jobs.batch"
 SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MAX_MISSED = 100
 MARGIN_S = 0.1
-"""Looked at again this long after the time, as upstream's nextScheduleDelta."""
+"""Reconcile this long after the scheduled time, like upstream's nextScheduleDelta."""
 
 
 class CronJobController(Controller):
@@ -54,7 +54,7 @@ class CronJobController(Controller):
         return again
 
     async def _follow(self, cronjob: Object, status: Object, jobs: Iterable[Object]) -> None:
-        """Jobs that ended or went missing leave the list of active ones."""
+        """Remove finished and missing Jobs from the list of active Jobs."""
         by_uid = {job["metadata"]["uid"]: job for job in jobs}
         kept = []
         for reference in status.get("active") or ():
@@ -74,7 +74,7 @@ class CronJobController(Controller):
         status |= {"lastSuccessfulTime": latest} if latest else {}
 
     async def _fresh(self, reference: Object) -> Object | None:
-        """One that was made a moment ago may not be seen yet, so the server is asked."""
+        """Get a Job from the API server, because a new Job may not be in the cache yet."""
         try:
             job = await self.client.get(JOBS, reference["name"], reference["namespace"])
         except ApiError as error:
@@ -138,7 +138,7 @@ class CronJobController(Controller):
         status["lastScheduleTime"] = meta.format_time(due_s)
 
     async def _create(self, cronjob: Object, job: Object) -> Object | None:
-        """The job; None if this time's job exists and has ended, or the namespace goes."""
+        """Create a Job. Return None if it has already finished or the namespace is terminating."""
         name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
         try:
             made = await self.client.create(JOBS, job)
@@ -176,7 +176,7 @@ class CronJobController(Controller):
 
 
 def zone_of(spec: Object) -> tzinfo:
-    """The schedule's time zone, UTC by default. ValueError or OSError for one that is unknown."""
+    """Return the schedule's time zone (default UTC). Raises ValueError or OSError if unknown."""
     name = spec.get("timeZone")
     return ZoneInfo(name) if name else UTC
 
@@ -203,7 +203,7 @@ def _earliest_s(cronjob: Object, now_s: float) -> float:
 
 
 def job_of(cronjob: Object, due_s: float, zone: tzinfo) -> Object:
-    """The Job of that time (pure)."""
+    """Build the Job for a scheduled time."""
     template = copy.deepcopy(cronjob["spec"]["jobTemplate"])
     given = template.get("metadata") or {}
     local = datetime.fromtimestamp(due_s, zone).isoformat().replace("+00:00", "Z")
@@ -218,7 +218,7 @@ def job_of(cronjob: Object, due_s: float, zone: tzinfo) -> Object:
 
 
 def beyond_history(cronjob: Object, jobs: Iterable[Object]) -> list[Object]:
-    """Ended Jobs that the history limits do not keep, the oldest (pure)."""
+    """Return the oldest finished Jobs that exceed the history limits."""
     found = []
     limits = {
         "Complete": ("successfulJobsHistoryLimit", 3),

@@ -1,4 +1,4 @@
-"""DaemonSet: one pod on every node that fits, each bound by the scheduler through its affinity."""
+"""The DaemonSet controller. It creates one pod per eligible node, pinned by node affinity."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.machinery.meta import Object
 
 DAEMONSETS = "daemonsets.apps"
 BACKOFF_S = (1.0, 900.0)
-"""The delay before an ended pod is replaced; doubles each time."""
+"""The initial and maximum back-off before a terminated pod is replaced."""
 
 
 class DaemonSetController(Controller):
@@ -47,7 +47,7 @@ class DaemonSetController(Controller):
             return None
         if pods.is_deleting(owner):
             return None
-        # Before the pods are looked at: what is seen only later must not count as looked at.
+        # Check expectations before reading the pods, so that later events are not counted as seen.
         fresh = self._control.expected.satisfied(key)
         mine = await self._control.claim(owner, self._control.candidates(owner))
         history = await self._history.of(owner, adoption.candidates(self._revisions, owner))
@@ -86,7 +86,7 @@ class DaemonSetController(Controller):
     def _not_too_often(
         self, key: str, owner: Object, chosen: Iterable[Object]
     ) -> tuple[list[Object], Result | None]:
-        """A pod that ends again and again is replaced after growing waits, per node."""
+        """Apply a per-node back-off to the replacement of pods that keep terminating."""
         due, waits, now_s = [], [], self.clock.now()
         for pod in chosen:
             if not pods.is_terminated(pod):

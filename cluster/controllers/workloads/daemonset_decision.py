@@ -1,6 +1,6 @@
-"""Which nodes a DaemonSet's pods belong on, and which pods an update replaces. Pure.
+"""Decides where a DaemonSet's pods run and which pods an update replaces. Pure.
 
-As upstream's podsShouldBeOnNode and rollingUpdate.
+This follows upstream's podsShouldBeOnNode and rollingUpdate.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from cluster.machinery import intstr, meta, node_matching
 from cluster.machinery.meta import Object
 
 ByNode = Mapping[str, Sequence[Object]]
-"""The DaemonSet's pods, by the names of their nodes."""
+"""The DaemonSet's pods by node name."""
 
 GENERATION = "deprecated.daemonset.template.generation"
 _NO_SCHEDULE = ("disk-pressure", "memory-pressure", "pid-pressure", "unschedulable")
@@ -24,14 +24,14 @@ _NO_SCHEDULE = ("disk-pressure", "memory-pressure", "pid-pressure", "unschedulab
 
 @dataclass
 class PodChanges:
-    """`create`: names of nodes that need a pod; `delete`: pods to remove."""
+    """The nodes that need a pod (`create`) and the pods to remove (`delete`)."""
 
     create: list[str] = field(default_factory=list)
     delete: list[Object] = field(default_factory=list)
 
 
 def tolerations(spec: Object) -> list[Object]:
-    """The template's, and those that every daemon pod has."""
+    """Return the template's tolerations plus those that every daemon pod gets."""
     added = [
         {"key": key, "operator": "Exists", "effect": "NoExecute"}
         for key in (taints.NOT_READY, taints.UNREACHABLE)
@@ -46,7 +46,7 @@ def tolerations(spec: Object) -> list[Object]:
 
 
 def should_run(owner: Object, node: Object) -> tuple[bool, bool]:
-    """Whether a pod is to be made on the node, and whether one that is there may stay."""
+    """Return whether to create a pod on the node, and whether an existing pod may stay."""
     spec = owner["spec"]["template"].get("spec") or {}
     if spec.get("nodeName") not in (None, "", node["metadata"]["name"]):
         return False, False
@@ -59,7 +59,7 @@ def should_run(owner: Object, node: Object) -> tuple[bool, bool]:
 
 
 def template_for(owner: Object, node: str, digest: str) -> Object:
-    """The pod template with the node in its affinity: the scheduler binds it there."""
+    """Return the pod template with a node affinity that makes the scheduler bind it to `node`."""
     template: Object = copy.deepcopy(owner["spec"]["template"])
     spec = template.setdefault("spec", {})
     spec["tolerations"] = tolerations(spec)
@@ -75,7 +75,7 @@ def template_for(owner: Object, node: str, digest: str) -> Object:
 
 
 def node_of(pod: Object) -> str:
-    """The node it runs on, or is meant for."""
+    """Return the node that a pod is bound to or targets."""
     if bound := pods.node_name(pod):
         return bound
     affinity = ((pod["spec"].get("affinity") or {}).get("nodeAffinity")) or {}
@@ -92,7 +92,7 @@ def is_updated(pod: Object, digest: str) -> bool:
 
 
 def limits(owner: Object, desired: int) -> tuple[int, int]:
-    """maxSurge and maxUnavailable, both rounded up; not both 0."""
+    """Return maxSurge and maxUnavailable, both rounded up and never both 0."""
     rolling = (owner["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}
     surge = intstr.resolve(rolling.get("maxSurge", 0), desired, True)
     unavailable = intstr.resolve(rolling.get("maxUnavailable", 1), desired, True)
@@ -102,7 +102,7 @@ def limits(owner: Object, desired: int) -> tuple[int, int]:
 def placement(
     owner: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now_s: float
 ) -> PodChanges:
-    """One pod (two while surging) on each node that should run one, none elsewhere."""
+    """Plan one pod (two in a surge) on each eligible node and none on other nodes."""
     changes = PodChanges()
     surges = limits(owner, len(nodes))[0] > 0
     for node in nodes:
@@ -137,7 +137,7 @@ def _surplus(
 def update(
     owner: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now_s: float
 ) -> PodChanges:
-    """What the rolling update does next within its limits."""
+    """Plan the next step of a rolling update within its limits."""
     wanted = [n["metadata"]["name"] for n in nodes if should_run(owner, n)[0]]
     surge, unavailable = limits(owner, len(wanted))
     pairs = {name: _pair(by_node.get(name, ()), digest) for name in wanted}
@@ -150,7 +150,7 @@ Pair = tuple[Object | None, Object | None]
 
 
 def _pair(here: Sequence[Object], digest: str) -> Pair | None:
-    """(new pod, old pod); None where there are too many, which placement puts right."""
+    """Return a node's (new pod, old pod), or None if `placement` must remove extra pods first."""
     present = [pod for pod in here if not pods.is_deleting(pod)]
     new = [pod for pod in present if is_updated(pod, digest)]
     old = [pod for pod in present if not is_updated(pod, digest)]
@@ -203,7 +203,7 @@ def _surging(
 def status_of(
     owner: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now_s: float
 ) -> Object:
-    """As upstream's updateDaemonSetStatus: the oldest pod of each node speaks for it."""
+    """Compute the status from each node's oldest pod, like upstream's updateDaemonSetStatus."""
     counts = dict.fromkeys(
         ("current", "misscheduled", "desired", "ready", "available", "updated"), 0
     )
@@ -238,7 +238,7 @@ def _available(owner: Object, pod: Object, now_s: float) -> bool:
 
 
 def _age(pod: Object) -> tuple[bool, float, str]:
-    """Pods that run before pods that wait for a node, then the oldest first."""
+    """Return a sort key that puts scheduled pods first, and then the oldest."""
     metadata = pod["metadata"]
     created_s = meta.parse_time(metadata["creationTimestamp"])
     return not pods.node_name(pod), created_s, metadata["name"]

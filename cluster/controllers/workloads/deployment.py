@@ -1,4 +1,4 @@
-"""Deployment: ReplicaSets per revision of the template, rolled over as the strategy says."""
+"""The Deployment controller. It keeps one ReplicaSet per template revision and rolls them out."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from cluster.machinery.status import ApiError
 SETS = "replicasets.apps"
 DEPLOYMENTS = "deployments.apps"
 BEHIND_S = 1.0
-"""How often to check whether the cache shows a write; usually its event comes first."""
+"""How often to check whether the cache shows our write. Its event usually comes sooner."""
 
 
 class DeploymentController(Controller):
@@ -56,7 +56,7 @@ class DeploymentController(Controller):
         ]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Only Recreate waits for pods to be gone; the rest is seen on the ReplicaSets."""
+        """Map a stopping pod to its Deployment, because the Recreate strategy waits for pods."""
         reference = meta.controller_of(pod)
         if reference is None or not (pods.is_deleting(pod) or pods.is_terminated(pod)):
             return []
@@ -155,7 +155,7 @@ class DeploymentController(Controller):
         return made
 
     async def _refresh(self, deployment: Object, new: Object, sets: Sequence[Object]) -> Object:
-        """The new ReplicaSet has the highest revision, also after a roll-back to it."""
+        """Give the new ReplicaSet the highest revision, which also applies after a rollback."""
         number = max((facts.revision(s) for s in facts.find_old(new, sets)), default=0) + 1
         given = new["metadata"].get("annotations") or {}
         annotations = facts.with_revision(facts.copied_annotations(deployment, given), number)
@@ -173,7 +173,7 @@ class DeploymentController(Controller):
     async def _note_new(
         self, deployment: Object, new: Object, progress: tuple[str, str] | None
     ) -> None:
-        """The revision and, from when on the deadline counts, a reason and message: one write."""
+        """Record the new revision and the start of the progress deadline in one write."""
         changed = copy.deepcopy(deployment)
         revision = facts.annotation(new, facts.REVISION)
         changed["metadata"].setdefault("annotations", {})[facts.REVISION] = revision
@@ -198,8 +198,11 @@ class DeploymentController(Controller):
         return made
 
     async def _existing(self, deployment: Object, new: Object, taken: ApiError) -> Object:
-        """Our own from before, unseen by the cache. Otherwise the hash collides: count it, which
-        gives the next try another name. Raises `taken` then."""
+        """Handle a ReplicaSet name conflict.
+
+        Return the existing ReplicaSet if it is ours and the cache missed it. Otherwise increment
+        the collision count, which changes the next name, and raise `taken`.
+        """
         found = await self.client.get(SETS, _name(new), new["metadata"]["namespace"])
         reference = meta.controller_of(found) or {}
         same_owner = reference.get("uid") == deployment["metadata"]["uid"]
@@ -221,7 +224,7 @@ class DeploymentController(Controller):
         await self._write(deployment, status)
 
     async def _resize(self, deployment: Object, item: Object, size: int | None) -> Object:
-        """Bring size and size annotations up to date; None keeps the size."""
+        """Update a ReplicaSet's size and size annotations. None keeps the size."""
         before = facts.wanted(item)
         after = before if size is None else size
         annotations = item["metadata"].get("annotations") or {}
@@ -248,7 +251,7 @@ class DeploymentController(Controller):
             self.events.event(deployment, "Normal", "ScalingReplicaSet", message)
 
     async def _clean_up(self, deployment: Object, old: Sequence[Object]) -> None:
-        """Keep `revisionHistoryLimit` old ReplicaSets that are empty."""
+        """Delete empty old ReplicaSets beyond `revisionHistoryLimit`."""
         limit = int(deployment["spec"].get("revisionHistoryLimit", 10))
         alive = [s for s in old if not pods.is_deleting(s)]
         excess = len(alive) - limit
@@ -260,7 +263,7 @@ class DeploymentController(Controller):
             await remove(self.client, SETS, item)
 
     async def _note_pause(self, deployment: Object) -> bool:
-        """Say in Progressing that the Deployment was paused or resumed; True if written."""
+        """Record a pause or resume in the Progressing condition. Return True if it was written."""
         condition = meta.condition(deployment, "Progressing")
         if statuses.deadline_s(deployment) is None or (
             condition is not None and condition.get("reason") == "ProgressDeadlineExceeded"
@@ -296,9 +299,9 @@ class DeploymentController(Controller):
 
 
 def _take_metadata(deployment: Object, patched: Object) -> None:
-    """Later writes of this pass use the patch's version (`reconcile` made a shallow copy).
+    """Copy the patched resource version and annotations for later writes in this pass.
 
-    The generation stays: the spec that this pass works on is the one seen before.
+    The generation is kept, because this pass still works on the spec that it read earlier.
     """
     changed = {k: patched["metadata"].get(k) for k in ("resourceVersion", "annotations")}
     deployment["metadata"] = deployment["metadata"] | changed
@@ -313,6 +316,6 @@ def _is_deployment(reference: Object) -> bool:
 
 
 def _replaced(sets: Sequence[Object], new: Object) -> list[Object]:
-    """The list with the newer state of one ReplicaSet (added if it was not there)."""
+    """Return the list with one ReplicaSet replaced or added."""
     uid = new["metadata"]["uid"]
     return [*(s for s in sets if s["metadata"]["uid"] != uid), new]

@@ -1,4 +1,4 @@
-"""What a Deployment and its ReplicaSets say: revisions, templates, sizes. Pure."""
+"""Reads revisions, templates and sizes from a Deployment and its ReplicaSets. Pure."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def wanted(obj: Object) -> int:
-    """`spec.replicas` of a Deployment or ReplicaSet."""
+    """Return `spec.replicas` of a Deployment or ReplicaSet."""
     return int(obj["spec"].get("replicas", 1))
 
 
 def counted(obj: Object, field: str) -> int:
-    """A counter of the status; 0 where it is left out."""
+    """Return a status counter, or 0 if it is omitted."""
     return int((obj.get("status") or {}).get(field) or 0)
 
 
@@ -52,7 +52,7 @@ def is_rolling(deployment: Object) -> bool:
 
 
 def surge_and_unavailable(deployment: Object) -> tuple[int, int]:
-    """maxSurge (rounded up) and maxUnavailable (down); not both 0 (ResolveFenceposts)."""
+    """Return maxSurge (rounded up) and maxUnavailable (down), like ResolveFenceposts."""
     if not is_rolling(deployment):
         return 0, 0
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
@@ -72,7 +72,7 @@ def template_without_hash(owner: Object) -> Object:
 
 
 def same_template(one: Object, other: Object) -> bool:
-    """Whether two owners of pod templates ask for the same pods, the hash label aside."""
+    """Whether two objects have the same pod template, ignoring the hash label."""
     return bool(_comparable(one) == _comparable(other))
 
 
@@ -81,7 +81,7 @@ def _comparable(owner: Object) -> Any:
 
 
 def plain(value: Any) -> Any:
-    """Without nulls and empty maps or lists, which mean the same as nothing at all."""
+    """Remove nulls and empty maps and lists, which are equivalent to absent fields."""
     if isinstance(value, Mapping):
         items = {key: plain(item) for key, item in value.items()}
         return {k: v for k, v in items.items() if v is not None and v not in ({}, [])}
@@ -89,7 +89,7 @@ def plain(value: Any) -> Any:
 
 
 def template_hash(deployment: Object) -> str:
-    """Ten letters that depend on the template and the collision count only."""
+    """Return a ten-character hash of the template and the collision count."""
     template = template_without_hash(deployment)
     collisions = counted(deployment, "collisionCount")
     text = json.dumps([template, collisions], sort_keys=True)
@@ -98,12 +98,12 @@ def template_hash(deployment: Object) -> str:
 
 
 def by_age(sets: Iterable[Object]) -> list[Object]:
-    """Oldest first; names decide between equals."""
+    """Sort ReplicaSets by creation time and then by name."""
     return sorted(sets, key=lambda s: (s["metadata"]["creationTimestamp"], s["metadata"]["name"]))
 
 
 def find_new(deployment: Object, sets: Sequence[Object]) -> Object | None:
-    """The ReplicaSet of the current template; the oldest, should there be several."""
+    """Return the oldest ReplicaSet with the Deployment's current template, or None."""
     wanted_template = _comparable(deployment)
     return next((s for s in by_age(sets) if _comparable(s) == wanted_template), None)
 
@@ -118,13 +118,13 @@ def active(sets: Iterable[Object]) -> list[Object]:
 
 
 def copied_annotations(deployment: Object, old: Mapping[str, str]) -> dict[str, str]:
-    """The Deployment's own annotations go to its new ReplicaSet (change-cause above all)."""
+    """Copy the Deployment's annotations, such as change-cause, onto its new ReplicaSet's."""
     given = deployment["metadata"].get("annotations") or {}
     return {**old, **{k: v for k, v in given.items() if k not in _OWN_ANNOTATIONS}}
 
 
 def with_revision(annotations: Mapping[str, str], number: int) -> dict[str, str]:
-    """Raise the revision; the one it replaces joins the history."""
+    """Raise the revision annotation and add the previous revision to the history."""
     result = dict(annotations)
     old = result.get(REVISION, "")
     if old.isdigit() and int(old) >= number:
@@ -136,13 +136,13 @@ def with_revision(annotations: Mapping[str, str], number: int) -> dict[str, str]
 
 
 def size_annotations(deployment: Object) -> dict[str, str]:
-    """What the ReplicaSet was scaled for, to scale in proportion later."""
+    """Return the annotations that record the Deployment's size, for proportional scaling."""
     surge, _ = surge_and_unavailable(deployment)
     return {DESIRED: str(wanted(deployment)), MAXIMUM: str(wanted(deployment) + surge)}
 
 
 def new_replica_set(deployment: Object, replicas: int, number: int) -> Object:
-    """The ReplicaSet for the current template."""
+    """Build the ReplicaSet for the current template."""
     digest = template_hash(deployment)
     metadata = deployment["metadata"]
     spec = deployment["spec"]

@@ -1,4 +1,4 @@
-"""How many pods each ReplicaSet of a Deployment should have next. Pure.
+"""Computes the next size of each ReplicaSet of a Deployment. Pure.
 
 The rules are upstream's: k8s.io/kubernetes/pkg/controller/deployment (rolling.go, sync.go).
 """
@@ -21,7 +21,7 @@ from cluster.controllers.workloads.deployment_facts import (
 from cluster.machinery.meta import Object
 
 Sizes = dict[str, int]
-"""Names of ReplicaSets and the sizes they should get; those to be left alone are missing."""
+"""New sizes by ReplicaSet name. Unchanged ReplicaSets are omitted."""
 
 
 def total(sets: Sequence[Object]) -> int:
@@ -29,13 +29,13 @@ def total(sets: Sequence[Object]) -> int:
 
 
 def is_scaling(deployment: Object, sets: Sequence[Object]) -> bool:
-    """Whether `spec.replicas` changed since the ReplicaSets were sized."""
+    """Whether `spec.replicas` has changed since the ReplicaSets were last scaled."""
     known = [annotation(s, DESIRED) for s in active(sets)]
     return any(text.isdigit() and int(text) != wanted(deployment) for text in known)
 
 
 def new_set_size(deployment: Object, new: Object | None, sets: Sequence[Object]) -> int:
-    """The size of the new ReplicaSet; growth is bounded by maxSurge over all of them."""
+    """Return the new ReplicaSet's size, limited by maxSurge across all ReplicaSets."""
     current = wanted(new) if new else 0
     if not is_rolling(deployment) or current >= wanted(deployment):
         return wanted(deployment)
@@ -45,7 +45,7 @@ def new_set_size(deployment: Object, new: Object | None, sets: Sequence[Object])
 
 
 def shrink_old(deployment: Object, new: Object, old: Sequence[Object]) -> Sizes:
-    """First take away pods that are not available, then available ones that can be spared."""
+    """Scale down old ReplicaSets: unavailable pods first, then spare available ones."""
     if total(old) == 0:
         return {}
     _, unavailable = surge_and_unavailable(deployment)
@@ -61,7 +61,7 @@ def shrink_old(deployment: Object, new: Object, old: Sequence[Object]) -> Sizes:
         taken = max(0, min(spare, broken))
         sizes[item["metadata"]["name"]] -= taken
         spare -= taken
-    # Where a set was just shrunk, its status still counts pods that are about to go.
+    # Right after a scale-down, the status still counts pods that are about to be deleted.
     spare = sum(min(wanted(s), counted(s, "availableReplicas")) for s in [new, *old]) - least
     for item in by_age(old):
         taken = max(0, min(spare, sizes[item["metadata"]["name"]]))
@@ -71,7 +71,7 @@ def shrink_old(deployment: Object, new: Object, old: Sequence[Object]) -> Sizes:
 
 
 def is_saturated(deployment: Object, new: Object | None) -> bool:
-    """The new ReplicaSet is as large as asked for, and all of it is available."""
+    """Whether the new ReplicaSet has the desired size and all its pods are available."""
     return (
         new is not None
         and annotation(new, DESIRED) == str(wanted(deployment))
@@ -81,7 +81,7 @@ def is_saturated(deployment: Object, new: Object | None) -> bool:
 
 
 def scale(deployment: Object, new: Object | None, old: Sequence[Object]) -> Sizes:
-    """Sizes after `spec.replicas` changed: in proportion while several are active."""
+    """Return the sizes after `spec.replicas` changed, proportional if several sets are active."""
     if (only := _active_or_latest(new, old)) is not None:
         change = wanted(only) != wanted(deployment)
         return {only["metadata"]["name"]: wanted(deployment)} if change else {}
@@ -120,7 +120,7 @@ def _in_proportion(deployment: Object, sets: Sequence[Object]) -> Sizes:
 
 
 def _proportion(deployment: Object, item: Object, surge: int, to_add: int, added: int) -> int:
-    """The part of `to_add` that falls to one ReplicaSet (upstream's GetReplicaSetProportion)."""
+    """Return one ReplicaSet's share of `to_add`, like upstream's GetReplicaSetProportion."""
     if wanted(item) == 0 or to_add in (0, added):
         return 0
     left = to_add - added

@@ -1,4 +1,4 @@
-"""The status and conditions of a Deployment. Pure.
+"""Computes the status and conditions of a Deployment. Pure.
 
 The rules are upstream's: pkg/controller/deployment (progress.go, sync.go, util).
 """
@@ -16,7 +16,7 @@ NO_DEADLINE = 2**31 - 1
 
 
 def deadline_s(deployment: Object) -> int | None:
-    """progressDeadlineSeconds; None when there is none."""
+    """Return progressDeadlineSeconds, or None if there is no deadline."""
     value = deployment["spec"].get("progressDeadlineSeconds")
     return None if value in (None, NO_DEADLINE) else int(value)
 
@@ -30,7 +30,7 @@ def remove(status: Object, type_: str) -> None:
 
 
 def put(status: Object, now_s: float, type_: str, value: str, reason: str, message: str) -> None:
-    """Nothing changes while status and reason stay (upstream's SetDeploymentCondition)."""
+    """Set a condition if its status or reason changes, like SetDeploymentCondition."""
     old = find(status, type_)
     if old is not None and (old["status"], old.get("reason")) == (value, reason):
         return
@@ -52,7 +52,7 @@ def put(status: Object, now_s: float, type_: str, value: str, reason: str, messa
 def counters(
     deployment: Object, sets: Sequence[Object], new: Object | None, now_s: float
 ) -> Object:
-    """Counters and the Available condition; other conditions are carried over."""
+    """Compute the counters and the Available condition, and keep the other conditions."""
     available = sum(counted(s, "availableReplicas") for s in sets)
     replicas = sum(counted(s, "replicas") for s in sets)
     counts = {
@@ -81,12 +81,12 @@ def counters(
 
 
 def _is_observed(set_: Object) -> bool:
-    """Whether its controller has written a status."""
+    """Whether the ReplicaSet controller has written a status."""
     return bool((set_.get("status") or {}).get("observedGeneration"))
 
 
 def is_complete(deployment: Object, status: Object) -> bool:
-    """Everything is updated and available, and no old pod is left."""
+    """Whether all replicas are updated and available and no old pod remains."""
     view = {"status": status}
     goal = wanted(deployment)
     fields = ("updatedReplicas", "replicas", "availableReplicas")
@@ -107,7 +107,7 @@ def _progressed(old: Object, new: Object) -> bool:
 
 
 def timed_out(deployment: Object, status: Object, now_s: float) -> bool:
-    """No progress was made within the deadline."""
+    """Whether the progress deadline has passed without progress."""
     condition, limit_s = find(status, "Progressing"), deadline_s(deployment)
     if condition is None or limit_s is None or condition["reason"] == "NewReplicaSetAvailable":
         return False
@@ -119,7 +119,7 @@ def timed_out(deployment: Object, status: Object, now_s: float) -> bool:
 def rollout_status(
     deployment: Object, sets: Sequence[Object], new: Object | None, now_s: float
 ) -> Object:
-    """The whole status while a rollout is followed, with Progressing and ReplicaFailure."""
+    """Compute the full status during a rollout, including Progressing and ReplicaFailure."""
     status = counters(deployment, sets, new, now_s)
     if deadline_s(deployment) is None:
         remove(status, "Progressing")
@@ -163,7 +163,7 @@ def _progress(deployment: Object, status: Object, new: Object | None, now_s: flo
 
 
 def _replica_failure(sets: Sequence[Object], new: Object | None) -> Object | None:
-    """That of the new ReplicaSet, else of any other."""
+    """Return the ReplicaFailure condition of the new ReplicaSet, or else of any other."""
     ordered = ([new] if new else []) + [s for s in sets if s is not new]
     for item in ordered:
         condition = meta.condition(item, "ReplicaFailure")
@@ -173,7 +173,7 @@ def _replica_failure(sets: Sequence[Object], new: Object | None) -> Object | Non
 
 
 def recheck_in_s(deployment: Object, status: Object, now_s: float) -> float | None:
-    """When the progress deadline is due; None when nothing can time out."""
+    """Return the time until the progress deadline, or None if none applies."""
     condition, limit_s = find(status, "Progressing"), deadline_s(deployment)
     if condition is None or limit_s is None or is_complete(deployment, status):
         return None

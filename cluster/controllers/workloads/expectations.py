@@ -1,4 +1,4 @@
-"""Counts creations and deletions that the cache does not show yet, so that none is repeated."""
+"""Tracks creations and deletions that the cache does not show yet, so that none is repeated."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from actors.seams import Clock
 
 TIMEOUT_S = 300.0
-"""Expectations expire after this time, as upstream's ExpectationsTimeout."""
+"""Expectations expire after this time, like upstream's ExpectationsTimeout."""
 
 
 @dataclass
@@ -18,7 +18,7 @@ class _Expected:
 
 
 class Expectations:
-    """Per key, the names of objects to be created and the uids of objects to be deleted."""
+    """For each key, the names of pending creations and the UIDs of pending deletions."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -41,7 +41,7 @@ class Expectations:
         self._by_uid |= dict.fromkeys(uids, key)
 
     def created(self, key: str, name: str) -> None:
-        """Seen, or known not to happen."""
+        """Clear an expected creation that was observed or has failed."""
         self._by_name.pop((_namespace(key), name), None)
         if key in self._expected:
             self._expected[key].creations.discard(name)
@@ -52,12 +52,12 @@ class Expectations:
             self._expected[key].deletions.discard(uid)
 
     def appeared(self, namespace: str, name: str) -> None:
-        """The pod was seen, whichever owner controls it by now."""
+        """Record that a pod was observed, regardless of its current owner."""
         if key := self._by_name.get((namespace, name)):
             self.created(key, name)
 
     def vanished(self, uid: str) -> None:
-        """It is gone, or going, whoever controls it by now."""
+        """Record that a pod is deleted or terminating, regardless of its current owner."""
         if key := self._by_uid.get(uid):
             self.deleted(key, uid)
 

@@ -1,6 +1,6 @@
-"""Job: pods until enough of them have succeeded, or too many have failed.
+"""The Job controller. It runs pods until enough have succeeded or too many have failed.
 
-What the numbers mean is decided in job_view, how they are written in job_status.
+`job_view` interprets the pods, and `job_status` builds the status.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ OWN_MANAGER = "kubernetes.io/job-controller"
 
 @dataclass
 class _Failures:
-    """Since the last success, to wait longer after each."""
+    """The failures since the last success, which determine the back-off."""
 
     count: int = 0
     last_s: float = 0.0
@@ -62,7 +62,7 @@ class JobController(Controller):
         return [Watch(JOBS), Watch("pods", self._keys_of_pod)]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """A tracked pod of no Job, or of one that is gone, is released."""
+        """Map a pod to its Job, plus an orphan key if its tracking finalizer has no Job."""
         keys = list(self._control.keys_of_pod(pod))
         return [*keys, ORPHAN + meta.key(pod)] if self._is_stray(pod) else keys
 
@@ -86,7 +86,7 @@ class JobController(Controller):
         if job["spec"].get("managedBy", OWN_MANAGER) != OWN_MANAGER:
             return None
         if int(job["metadata"]["resourceVersion"]) < self._written.get(key, 0):
-            return None  # Our own last write is not seen yet: what it counted would count again.
+            return None  # The cache lacks our last write, so pods would be counted twice.
         if is_finished(job):
             self._failures.pop(key, None)
             await self._release(self._control.pods.by_index("controller", job["metadata"]["uid"]))
@@ -106,7 +106,7 @@ class JobController(Controller):
         status = job_status.begin(job, now_s)
         self._note_failures(key, view)
         end, again, failure = view.end(now_s), None, None
-        # What runs is counted by what was asked for: deletions show in the cache only later.
+        # Count pending deletions as done, because the cache shows them only later.
         active, terminating = list(view.active), len(view.terminating)
         if end is not None and fresh:
             await self._control.delete(key, job, active, whatever_they_do=True)
@@ -134,7 +134,7 @@ class JobController(Controller):
         return _sooner(again, view.deadline_in_s(now_s) if end is None else None)
 
     def _note_failures(self, key: str, view: View) -> None:
-        """A success starts the back-off afresh, as upstream's backoff store."""
+        """Update the failure count. A success resets it, as in upstream's back-off store."""
         record = self._failures.setdefault(key, _Failures())
         record.seen &= {p["metadata"]["uid"] for p in view.pods}
         ended = [(finished_s(p), False, p["metadata"]["uid"]) for p in view.new_failed]
@@ -148,7 +148,7 @@ class JobController(Controller):
                 record.last_s = max(record.last_s, at_s)
 
     async def _manage(self, key: str, view: View, now_s: float) -> Result | None:
-        """Remove or create pods, not both at once; pods removed here count as nothing."""
+        """Either delete or create pods. Pods deleted here count as neither failed nor succeeded."""
         surplus = view.active if is_suspended(view.job) else view.surplus(now_s)
         if surplus:
             await self._remove(key, view.job, surplus[:BURST])
@@ -162,7 +162,7 @@ class JobController(Controller):
         return await self._create(key, view, now_s)
 
     async def _remove(self, key: str, job: Object, surplus: Sequence[Object]) -> None:
-        """Those that are still as they were seen: one that has ended meanwhile has to count."""
+        """Delete surplus pods that are unchanged. A pod that has finished since must be counted."""
         tracked = [pod for pod in surplus if is_tracked(pod)]
         untracked = await self._untrack_all(tracked, ("uid", "resourceVersion"))
         others = [pod for pod in surplus if not is_tracked(pod)]
@@ -199,7 +199,11 @@ class JobController(Controller):
     async def _count(
         self, key: str, view: View, status: Object, end: End | None, fresh: bool
     ) -> None:
-        """Enter, write, release, settle, write: in this order a crash costs nothing."""
+        """Count finished pods in a crash-safe order.
+
+        Their UIDs are written to the status, their finalizers are removed, and the UIDs are then
+        converted to counts.
+        """
         job = view.job
         tracked = {p["metadata"]["uid"] for p in view.tracked}
         job_status.settle(status, tracked)
@@ -235,7 +239,7 @@ class JobController(Controller):
         return new
 
     async def _release(self, chosen: Iterable[Object]) -> set[str]:
-        """Take our finalizer off; the uids of the pods that have it no more."""
+        """Remove the tracking finalizer and return the UIDs of the released pods."""
         found = [pod for pod in chosen if is_tracked(pod)]
         await self._untrack_all(found, ("uid",))
         return {pod["metadata"]["uid"] for pod in found}
@@ -243,7 +247,7 @@ class JobController(Controller):
     async def _untrack_all(
         self, chosen: Sequence[Object], same: Sequence[str]
     ) -> list[Object | None]:
-        """As they are now; None for those that are gone, or not the `same` in their metadata."""
+        """Remove finalizers. Return each pod, or None if it is gone or its `same` fields differ."""
         untracking = (self._untrack(pod, same) for pod in chosen)
         results = await asyncio.gather(*untracking, return_exceptions=True)
         raise_first(results)
@@ -272,20 +276,20 @@ class JobController(Controller):
             await self._release_of(owner, [pod])
 
     async def _release_all(self, key: str) -> None:
-        """Those that a Job left behind; one that it had orphaned no longer tells whose it was."""
+        """Release the pods of a deleted Job, including orphans that no longer refer to it."""
         orphans = self._control.pods.by_index("controller", f"orphan/{key.partition('/')[0]}")
         await self._release_of(None, filter(self._is_stray, orphans))
         await self._release_of(key, filter(self._is_stray, self._control.pods.by_index("job", key)))
 
     async def _release_of(self, key: str | None, strays: Iterable[Object]) -> None:
-        """Unless the cache of Jobs is behind: a pod that is let go is never counted."""
+        """Release stray pods after checking the API server: a released pod is never counted."""
         found = list(strays)
         job = await self.informers.ask(JOBS, key) if key and found else None
         await self._release(p for p in found if job is None or not may_have(job, p))
 
 
 def may_have(job: Object, pod: Object) -> bool:
-    """Whether a Job whose name or selector fits has the pod, or may adopt or still count it."""
+    """Whether a Job with a matching name or selector owns the pod or could adopt it."""
     reference = meta.controller_of(pod)
     return reference is None or bool(reference["uid"] == job["metadata"]["uid"])
 
@@ -304,7 +308,7 @@ def _pod(job: Object, name: str) -> Object:
 
 
 def _add_index_variable(spec: Object) -> None:
-    """JOB_COMPLETION_INDEX from the annotation, for containers that do not set it themselves."""
+    """Add JOB_COMPLETION_INDEX to the containers that do not set it themselves."""
     source = {"fieldRef": {"fieldPath": f"metadata.annotations['{job_indexes.INDEX}']"}}
     for container in (*(spec.get("initContainers") or ()), *spec["containers"]):
         given = container.get("env") or []

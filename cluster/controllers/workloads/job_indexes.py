@@ -1,4 +1,4 @@
-"""Completion indexes of an Indexed Job: sets of numbers and their text ("1,3-5,7"). Pure."""
+"""The completion indexes of an Indexed Job, as sets and as text ("1,3-5,7"). Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
 
 
 def parse(text: str | None, limit: int) -> set[int]:
-    """The numbers below `limit`; parts that are no intervals are left out, as upstream does."""
+    """Parse the indexes below `limit`, skipping malformed intervals as upstream does."""
     found: set[int] = set()
     for part in (text or "").split(","):
         first, _, last = part.partition("-")
@@ -22,7 +22,7 @@ def parse(text: str | None, limit: int) -> set[int]:
 
 
 def text_of(indexes: Iterable[int]) -> str:
-    """Two neighbours are written "1,2", more of them "1-3"."""
+    """Format indexes. Two consecutive ones are written "1,2", and more of them "1-3"."""
     runs: list[list[int]] = []
     for index in sorted(indexes):
         if runs and runs[-1][1] + 1 == index:
@@ -39,19 +39,19 @@ def _run(first: int, last: int) -> str:
 
 
 def of(pod: Object, completions: int) -> int | None:
-    """The pod's index; None if it has none or the Job has no such index."""
+    """Return a pod's index, or None if it is missing or out of range."""
     text = _annotation(pod, INDEX)
     return int(text) if text.isdigit() and int(text) < completions else None
 
 
 def failures(pod: Object) -> int:
-    """How often its index had failed, by the Job's rules, before this pod."""
+    """Return the number of counted failures of this pod's index before the pod."""
     text = _annotation(pod, FAILURES)
     return int(text) if text.isdigit() else 0
 
 
 def all_failures(pod: Object) -> int:
-    """Those that its rules ignore too; they count for the back-off."""
+    """Return the failures of this pod's index, including ignored ones, for the back-off."""
     text = _annotation(pod, IGNORED_FAILURES)
     return failures(pod) + (int(text) if text.isdigit() else 0)
 

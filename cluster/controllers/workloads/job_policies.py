@@ -1,6 +1,6 @@
-"""Which failures of pods count for a Job, and which of its successes are enough. Pure.
+"""Evaluates a Job's podFailurePolicy and successPolicy. Pure.
 
-podFailurePolicy and successPolicy, rule by rule as upstream; the first rule that matches decides.
+As upstream, the first matching rule decides.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Verdict:
-    """`message`: why the Job fails at once; `counts`: towards the limits of failures."""
+    """Whether a failure `counts` towards the limits. With a `message`, the Job fails at once."""
 
     counts: bool = True
     action: str = ""
@@ -23,7 +23,7 @@ class Verdict:
 
 
 def failure_verdict(job: Object, pod: Object) -> Verdict:
-    """What the Job's podFailurePolicy makes of a failed pod; without one it counts."""
+    """Apply the Job's podFailurePolicy to a failed pod. Without a policy, it counts."""
     policy = job["spec"].get("podFailurePolicy") or {}
     for number, rule in enumerate(policy.get("rules") or ()):
         what = _exit_code(rule, pod) or _pod_condition(rule, pod)
@@ -69,13 +69,13 @@ def _pod_condition(rule: Object, pod: Object) -> str:
 
 
 def replaces_failed_only(job: Object) -> bool:
-    """Whether a pod is replaced when it has failed, not already when it is being deleted."""
+    """Whether pods are replaced only after they have failed, and not while terminating."""
     spec = job["spec"]
     return spec.get("podReplacementPolicy") == "Failed" or bool(spec.get("podFailurePolicy"))
 
 
 def has_failed(job: Object, pod: Object) -> bool:
-    """A pod being deleted has failed too, unless only failed pods are replaced."""
+    """Whether a pod has failed. A terminating pod has, unless only failed pods are replaced."""
     phase = pods.phase(pod)
     if phase == "Failed":
         return True
@@ -83,7 +83,7 @@ def has_failed(job: Object, pod: Object) -> bool:
 
 
 def index_has_failed(job: Object, pod: Object) -> bool:
-    """Whether this pod's failure is the last that its index may have."""
+    """Whether this pod's failure makes its index fail."""
     if not has_failed(job, pod):
         return False
     verdict = failure_verdict(job, pod)
@@ -94,7 +94,7 @@ def index_has_failed(job: Object, pod: Object) -> bool:
 
 
 def success_message(job: Object, succeeded: Collection[int]) -> str:
-    """Which rule of the successPolicy these indexes fulfil; "" for none."""
+    """Return a message naming the successPolicy rule that these indexes meet, or ""."""
     spec = job["spec"]
     rules = (spec.get("successPolicy") or {}).get("rules") or ()
     for number, rule in enumerate(rules):

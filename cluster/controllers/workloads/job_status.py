@@ -1,4 +1,4 @@
-"""The status of a Job, counted in steps that lose and double no pod. Pure."""
+"""Builds a Job's status in steps that count each pod exactly once. Pure."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 MAX_UNCOUNTED = 500
-"""Uids in the status at once, as upstream's MaxUncountedPods."""
+"""The limit of UIDs in the status, like upstream's MaxUncountedPods."""
 
 
 def settle(status: Object, tracked: Collection[str]) -> bool:
-    """Uids whose pods have no finalizer any more become numbers. Whether there were any."""
+    """Convert the UIDs of pods without a finalizer into counts. Return whether any changed."""
     uncounted = status.setdefault("uncountedTerminatedPods", {})
     changed = False
     for field in ("succeeded", "failed"):
@@ -33,8 +33,10 @@ def settle(status: Object, tracked: Collection[str]) -> bool:
 
 
 def count(view: View, status: Object, end: End | None) -> tuple[list[Object], bool]:
-    """Enter ended pods as uncounted (indexes at once); the pods to release, and whether all
-    that ended are among them."""
+    """Record finished pods as uncounted, or their indexes directly.
+
+    Returns the pods to release, and whether they include all finished pods.
+    """
     status.setdefault("uncountedTerminatedPods", {})
     release: list[Object] = []
     new_indexes: set[int] = set()
@@ -87,7 +89,7 @@ def _enter(
 
 
 def begin(job: Object, now_s: float) -> Object:
-    """A copy of the status, with the start time of a Job that runs for the first time."""
+    """Return a copy of the status, with the start time set if the Job is starting."""
     status = copy.deepcopy(job.get("status") or {})
     if not status.get("startTime") and not is_suspended(job):
         status["startTime"] = meta.format_time(now_s)
@@ -95,7 +97,7 @@ def begin(job: Object, now_s: float) -> Object:
 
 
 def note_suspension(job: Object, status: Object, now_s: float) -> str:
-    """Keep the Suspended condition true; the reason of an event if it changed, else ""."""
+    """Update the Suspended condition. Return an event reason if it changed, or ""."""
     present = next((c for c in status.get("conditions") or () if c["type"] == "Suspended"), None)
     suspended = is_suspended(job)
     if present is None and not suspended:
@@ -127,7 +129,7 @@ def put(
 
 
 def may_finish(status: Object) -> bool:
-    """The last condition waits until every pod has ended and is counted."""
+    """Whether the terminal condition may be set: every pod has finished and is counted."""
     uncounted = status.get("uncountedTerminatedPods") or {}
     running = any(status.get(field) for field in ("active", "ready", "terminating"))
     return not running and not any(uncounted.values())

@@ -1,8 +1,8 @@
-"""Counts a Job's pods (active, succeeded, failed), and decides whether it has ended. Pure.
+"""Counts a Job's active, succeeded and failed pods, and decides whether it has finished. Pure.
 
-As upstream's syncJob. Pods carry a finalizer until they are counted: first their uids are written
-to `uncountedTerminatedPods`, then the finalizer goes, then the uids become numbers; so each pod is
-counted exactly once wherever the controller stops.
+As in upstream's syncJob, pods have a finalizer until they are counted. Their UIDs are written to
+`uncountedTerminatedPods`, the finalizer is removed, and the UIDs become counts. Each pod is
+therefore counted exactly once, even if the controller crashes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ BACKOFF_S = (10.0, 600.0)
 
 @dataclass(frozen=True)
 class End:
-    """Why a Job ends: `type` is SuccessCriteriaMet or FailureTarget."""
+    """Why a Job finishes. `type` is SuccessCriteriaMet or FailureTarget."""
 
     type: str
     reason: str
@@ -38,7 +38,7 @@ class End:
 
     @property
     def final(self) -> str:
-        """The condition that follows once every pod is counted."""
+        """The terminal condition, which is set once every pod is counted."""
         return "Complete" if self.type == "SuccessCriteriaMet" else "Failed"
 
 
@@ -55,7 +55,7 @@ def is_suspended(job: Object) -> bool:
 
 
 class View:
-    """A Job, its pods, and the uids of pods whose finalizer was removed but is still seen."""
+    """A Job, its pods, and the UIDs of released pods whose finalizer the cache still shows."""
 
     def __init__(self, job: Object, mine: Sequence[Object], untracked: Collection[str]) -> None:
         self.job, self.spec = job, job["spec"]
@@ -78,7 +78,7 @@ class View:
 
     @cached_property
     def valid(self) -> list[Object]:
-        """Tracked pods that count: those of an Indexed Job need one of its indexes."""
+        """The tracked pods that count. In an Indexed Job they must have a valid index."""
         return [p for p in self.tracked if not self.indexed or self.index(p) is not None]
 
     @cached_property
@@ -102,7 +102,7 @@ class View:
 
     @cached_property
     def failed_indexes(self) -> set[int]:
-        """Of a Job with backoffLimitPerIndex."""
+        """The failed indexes of a Job with backoffLimitPerIndex."""
         old = job_indexes.parse(self.status.get("failedIndexes"), self.completions or 0)
         new = (self.index(p) for p in self.valid if index_has_failed(self.job, p))
         return old | {index for index in new if index is not None}
@@ -121,8 +121,11 @@ class View:
 
     @cached_property
     def kept_per_index(self) -> dict[int, Object]:
-        """The last failed pod of each index: its finalizer stays until its replacement is seen,
-        because it knows how often the index has failed."""
+        """The last failed pod of each index.
+
+        It keeps its finalizer until its replacement is observed, because it holds the failure
+        count.
+        """
         if not self.per_index:
             return {}
         running = {self.index(p) for p in self.active}
@@ -138,7 +141,9 @@ class View:
         return has_failed(self.job, pod)
 
     def end(self, now_s: float) -> End | None:
-        """Why the Job is over, if it is; what was written before stays true."""
+        """Return why the Job is finishing, or None. An outcome that was already written is
+        final.
+        """
         for kind in ("SuccessCriteriaMet", "FailureTarget"):
             found = meta.condition(self.job, kind)
             if found and found["status"] == "True":
@@ -160,7 +165,7 @@ class View:
         return None
 
     def _restarts_exceeded(self) -> bool:
-        """For pods whose containers are started again in place (restartPolicy OnFailure)."""
+        """Whether container restarts exceed the back-off limit (restartPolicy OnFailure)."""
         template = self.spec["template"].get("spec") or {}
         if template.get("restartPolicy") != "OnFailure":
             return False
@@ -175,7 +180,7 @@ class View:
         return count > 0 if limit == 0 else count >= limit
 
     def deadline_in_s(self, now_s: float) -> float | None:
-        """Time until activeDeadlineSeconds are over; None without them or while suspended."""
+        """Return the time until activeDeadlineSeconds, or None if unset or the Job is suspended."""
         limit, start = self.spec.get("activeDeadlineSeconds"), self.status.get("startTime")
         if limit is None or not start or is_suspended(self.job):
             return None
@@ -197,7 +202,7 @@ class View:
         return End("SuccessCriteriaMet", "SuccessPolicy", message) if message else None
 
     def is_complete(self, active: int) -> bool:
-        """Enough successes, and nothing runs any more."""
+        """Whether enough pods have succeeded and none is active."""
         if active:
             return False
         if self.completions is None:
@@ -206,13 +211,15 @@ class View:
 
     @property
     def wanted(self) -> int:
-        """How many pods should run."""
+        """The desired number of active pods."""
         if self.completions is None:
             return len(self.active) if self.succeeded else self.parallelism
         return max(0, min(self.completions - self.succeeded, self.parallelism))
 
     def surplus(self, now_s: float) -> list[Object]:
-        """Pods to remove: second ones of an index, those without one, then the cheapest."""
+        """Return the pods to delete: duplicate and invalid indexes first, then in deletion
+        order.
+        """
         extra, rest, seen = [], [], set[int]()
         for pod in sorted(self.active, key=lambda p: p["metadata"]["creationTimestamp"]):
             index = self.index(pod) if self.indexed else None
@@ -230,21 +237,21 @@ class View:
         return max(0, self.wanted - terminating - len(self.active))
 
     def free_indexes(self) -> list[int]:
-        """Indexes that need a pod, lowest first."""
+        """Return the indexes that need a pod, lowest first."""
         busy = self.active + (self.terminating if replaces_failed_only(self.job) else [])
         taken = {self.index(pod) for pod in busy} | self.succeeded_indexes
         taken |= self.failed_indexes if self.per_index else set()
         return [index for index in range(self.completions or 0) if index not in taken]
 
     def index_wait_s(self, index: int, now_s: float) -> float:
-        """How long the next pod of this index must wait after the last one's failure."""
+        """Return the remaining back-off before the next pod of this index."""
         last = self.kept_per_index.get(index)
         if last is None:
             return 0.0
         return finished_s(last) + backoff_s(job_indexes.all_failures(last) + 1) - now_s
 
     def index_annotations(self, index: int) -> dict[str, str]:
-        """What the next pod of this index says about the failures before it."""
+        """Return the failure count annotations for the next pod of this index."""
         last = self.kept_per_index.get(index)
         counts = failure_verdict(self.job, last).counts if last else False
         before = job_indexes.failures(last) if last else 0
@@ -255,12 +262,12 @@ class View:
 
 
 def backoff_s(failures: int) -> float:
-    """10 s after the first failure, twice as long after each more, 10 minutes at most."""
+    """Return the back-off: 10 s after the first failure, doubling up to 10 minutes."""
     return exponential_s(failures, *BACKOFF_S) if failures > 0 else 0.0
 
 
 def finished_s(pod: Object) -> float:
-    """When it ended: its last container's end, else its Ready condition's, else its deletion."""
+    """Return when a pod finished, from its containers, its Ready condition or its deletion."""
     status = pod.get("status") or {}
     ends = [
         (each.get("state") or {}).get("terminated", {}).get("finishedAt")

@@ -1,8 +1,8 @@
-"""A controller's own writes that its cache does not show yet.
+"""Tracks a controller's own writes until its cache shows them.
 
-Deciding on such a cache would repeat the write, or break a limit: a ReplicaSet that was just made
-or grown does not count. Where names of what is made are not chosen at random, versions say enough;
-compare `expectations`, for pods.
+Acting on a stale cache would repeat a write or exceed a limit, for example by missing a ReplicaSet
+that was just created or scaled up. Resource versions suffice for objects with deterministic names.
+Pods use `expectations` instead.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 TIMEOUT_S = 10.0
-"""Forget a write after this time: one without an answer may not have happened."""
+"""Forget a write after this time, because a write without a response may have failed."""
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class _Pending:
 
 
 class OwnWrites:
-    """Of the objects that `informer` follows, by the key of who they are written for."""
+    """Pending writes of the objects that `informer` watches, by owner key."""
 
     def __init__(self, informer: Informer, clock: Clock) -> None:
         self._informer, self._clock = informer, clock
@@ -36,18 +36,18 @@ class OwnWrites:
         informer.subscribe(self._observe)
 
     def behind(self, owner: str) -> bool:
-        """Whether the cache lacks something that was written for this owner."""
+        """Whether the cache lacks a write that was made for this owner."""
         limit_s = self._clock.now() - TIMEOUT_S
         return any(p.owner == owner and p.since_s > limit_s for p in self._pending.values())
 
     async def write(self, owner: str, obj: Object, writing: Awaitable[Object]) -> Object:
-        """Carry out a write of `obj`, which has its resourceVersion if it is there already."""
+        """Perform and track a write of `obj`, which has a resourceVersion if it already exists."""
         key = meta.key(obj)
         self._expect(owner, key, _version(obj) + 1)
         try:
             new = await writing
         except ApiError as error:
-            if error.code < 500:  # It was refused; otherwise it may have happened.
+            if error.code < 500:  # Rejected. After a 5xx it may have succeeded.
                 self._pending.pop(key, None)
             raise
         self._expect(owner, key, _version(new))

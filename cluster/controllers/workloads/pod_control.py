@@ -1,6 +1,6 @@
-"""The pods of one kind of owner: whose they are, and making and removing them in batches.
+"""Adopts, creates and deletes the pods of one kind of owner, in batches.
 
-What was asked for and not yet seen is kept as expectations, so that a stale cache doubles nothing.
+Requests that the cache does not show yet are kept as expectations, so that none is repeated.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 ATTEMPTS = 3
-"""How often to try to create a pod if there is no answer."""
+"""How many times to try creating a pod when there is no response."""
 BURST = 500
-"""Pods made or removed in one pass, as upstream's burstReplicas."""
+"""The most pods created or deleted in one pass, like upstream's burstReplicas."""
 ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def when_available(owner: Object, every: Iterable[Object], now_s: float) -> Result | None:
-    """Look again at pods that only have to stay ready for a while."""
+    """Return a requeue for when the first ready pod becomes available, or None."""
     min_ready_s = pods.min_ready_s(owner)
     waits = [pods.available_in_s(pod, min_ready_s, now_s) for pod in every]
     known = [wait for wait in waits if wait is not None]
@@ -34,7 +34,7 @@ def when_available(owner: Object, every: Iterable[Object], now_s: float) -> Resu
 
 
 class PodControl:
-    """Used by the controller of `owners`, whose kind is (`api_version`, `kind`)."""
+    """Manages pods for the controller of `owners`, whose kind is (`api_version`, `kind`)."""
 
     def __init__(
         self, controller: Controller, owners: Informer, api_version: str, kind: str
@@ -50,14 +50,14 @@ class PodControl:
         self.pods.subscribe(self._observe)
 
     def owns(self, reference: Object | None) -> bool:
-        """Whether the reference is to an owner of this controller's kind."""
+        """Whether the reference points to an owner of this controller's kind."""
         return reference is not None and self._kind == (
             reference["apiVersion"],
             reference["kind"],
         )
 
     def keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Its owner; for an orphan, those that could adopt it."""
+        """Return the key of a pod's owner, or of all owners that could adopt an orphan."""
         namespace = meta.namespace(pod)
         reference = meta.controller_of(pod)
         if reference is not None:
@@ -73,11 +73,11 @@ class PodControl:
         return adoption.candidates(self.pods, owner)
 
     async def claim(self, owner: Object, candidates: Iterable[Object]) -> list[Object]:
-        """Adopt and release pods by their labels. Returns those of the owner."""
+        """Adopt and release pods by their labels, and return the owner's pods."""
         return await adoption.claim(self._controller.client, owner, candidates, "pods")
 
     def name(self, prefix: str) -> str:
-        """A name as the server would generate it; chosen here, so that a retry is safe."""
+        """Generate a name like the API server does. Choosing it here makes retries safe."""
         return prefix[:58] + "".join(self._choose(ALPHABET) for _ in range(5))
 
     def names(self, prefix: str, count: int) -> list[str]:
@@ -87,8 +87,10 @@ class PodControl:
         return [*found]
 
     async def create(self, key: str, owner: Object, new: Sequence[Object]) -> None:
-        """In batches of 1, 2, 4, ...; the first failure is raised and ends them. In a namespace
-        that is being deleted nothing is made: the owner goes with it."""
+        """Create pods in batches of 1, 2, 4 and so on, stopping at the first failure.
+
+        Nothing is created in a terminating namespace.
+        """
         if self._is_ending(meta.namespace(owner)):
             return
         by_name = {pod["metadata"]["name"]: pod for pod in new}
@@ -120,14 +122,14 @@ class PodControl:
         except ApiError as error:
             if error.code == 404 or "being terminated" in error.message:
                 self.expected.created(key, pod["metadata"]["name"])
-                return  # The namespace goes, and the owner with it.
+                return  # The owner is being deleted with its namespace.
             events.event(owner, "Warning", "FailedCreate", f"Error creating: {error}")
             raise
         name = pod["metadata"]["name"]
         events.event(owner, "Normal", "SuccessfulCreate", f"Created pod: {name}")
 
     async def _create_surely(self, pod: Object) -> None:
-        """The name is chosen here, so a create without an answer can be repeated safely."""
+        """Create a pod, and retry if there is no response. Its fixed name makes that safe."""
         repeated = False
         for attempt in range(ATTEMPTS):
             try:
@@ -144,7 +146,7 @@ class PodControl:
             repeated = True
 
     async def _is_there(self, pod: Object) -> bool:
-        """Whether the existing pod of that name is the one that we tried to create."""
+        """Whether the existing pod with that name is the one that we tried to create."""
         metadata = pod["metadata"]
         found = await self._controller.client.get("pods", metadata["name"], metadata["namespace"])
         mine, its = meta.controller_of(pod), meta.controller_of(found)
@@ -153,9 +155,12 @@ class PodControl:
     async def delete(
         self, key: str, owner: Object, chosen: Sequence[Object], *, whatever_they_do: bool = False
     ) -> None:
-        """Delete them all at once. Unless they have to go `whatever_they_do`, only as far as they
-        are still as they were seen: the cache may be behind, and a pod that was not ready serves by
-        now. Changed ones are looked at again when the cache shows it."""
+        """Delete pods concurrently.
+
+        Unless `whatever_they_do` is set, a pod is deleted only if it is unchanged, because the
+        cache may be stale and an unready pod may have become ready. Changed pods are reconsidered
+        later.
+        """
         self.expected.expect_deletions(key, {pod["metadata"]["uid"] for pod in chosen})
 
         async def delete(pod: Object) -> None:
@@ -176,7 +181,7 @@ class PodControl:
         raise_first(await asyncio.gather(*map(delete, chosen), return_exceptions=True))
 
     def _observe(self, kind: str, old: Object | None, new: Object | None) -> None:
-        """Lower expectations: a pod being deleted counts as deleted."""
+        """Update expectations. A terminating pod counts as deleted."""
         pod = new or old or {}
         self.expected.appeared(meta.namespace(pod), pod["metadata"]["name"])
         if kind == "delete" or pods.is_deleting(pod):
@@ -184,7 +189,7 @@ class PodControl:
 
 
 def pod_of(owner: Object, name: str, template: Object | None = None) -> Object:
-    """A pod of the owner's template (or of `template`) with the owner as its controller."""
+    """Build a pod from the owner's template, or from `template`, with an owner reference."""
     made = copy.deepcopy(template or owner["spec"].get("template") or {})
     given = made.get("metadata") or {}
     kept = {k: given[k] for k in ("labels", "annotations", "finalizers") if given.get(k)}
@@ -198,7 +203,7 @@ def pod_of(owner: Object, name: str, template: Object | None = None) -> Object:
 
 
 async def slow_start(names: list[str], create: Callable[[str], Awaitable[None]]) -> None:
-    """Batches of 1, 2, 4, ...; a batch with a failure is the last (quota, admission)."""
+    """Create in batches of 1, 2, 4 and so on. Stop after a failure, such as an exceeded quota."""
     size = 1
     while names:
         batch, names = names[:size], names[size:]

@@ -1,7 +1,4 @@
-"""ReplicaSet: as many pods as asked for, created in growing batches, the cheapest removed.
-
-The same for ReplicationController, its predecessor.
-"""
+"""The ReplicaSet and ReplicationController controllers, which maintain a number of pods."""
 
 from __future__ import annotations
 
@@ -68,7 +65,7 @@ class ReplicaSetController(Controller):
             await self._control.delete(key, owner, chosen)
 
     def _related(self, owner: Object) -> list[Object]:
-        """Active pods of every ReplicaSet with the same controller (a Deployment, usually)."""
+        """Return the active pods of all ReplicaSets with the same owner, usually a Deployment."""
         reference = meta.controller_of(owner)
         family = self._sets.by_index("controller", reference["uid"]) if reference else [owner]
         return [
@@ -98,8 +95,10 @@ class ReplicationController(ReplicaSetController):
 def status_of(
     owner: Object, mine: Sequence[Object], failure: Exception | None, now_s: float
 ) -> Object:
-    """As upstream's calculateStatus; counters that are zero are left out, as in Go, but for that
-    of terminating pods, which ReplicationControllers do not have."""
+    """Compute the status like upstream's calculateStatus.
+
+    Zero counters are omitted as in Go, except terminatingReplicas, which only ReplicaSets have.
+    """
     active = [pod for pod in mine if pods.is_active(pod)]
     spec = owner["spec"]
     wanted_labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}

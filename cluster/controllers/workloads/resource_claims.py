@@ -1,6 +1,6 @@
-"""ResourceClaims: creates them from templates for pods, and releases unused ones.
+"""Creates ResourceClaims from templates for pods, and releases unused claims.
 
-Keys are "pod:NAMESPACE/NAME" and "claim:NAMESPACE/NAME", as one concerns the other.
+Keys are "pod:NAMESPACE/NAME" and "claim:NAMESPACE/NAME".
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TEMPLATES = "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM_NAME = "resource.kubernetes.io/pod-claim-name"
 FINALIZER = "resource.kubernetes.io/delete-protection"
 MAX_BASE_CHARS = 253 - 6
-"""Of a generated name, before its suffix."""
+"""The maximum length of a generated name without its suffix."""
 
 
 class ResourceClaimController(Controller):
@@ -40,7 +40,7 @@ class ResourceClaimController(Controller):
         ]
 
     def _of_pod(self, pod: Object) -> Iterable[str]:
-        """The pod, and the claims that it may hold."""
+        """Yield the keys of a pod and of the claims that it may have reserved."""
         if not pod["spec"].get("resourceClaims") and not pod_claims.of_extended_resources(pod):
             return
         yield f"pod:{meta.key(pod)}"
@@ -56,7 +56,7 @@ class ResourceClaimController(Controller):
             yield f"pod:{meta.namespace(claim)}/{owner['name']}"
 
     def _of_template(self, template: Object) -> Iterable[str]:
-        """Pods may have waited for it."""
+        """Yield the keys of the pods that may be waiting for this template."""
         namespace, name = meta.namespace(template), template["metadata"]["name"]
         for pod in self.informers.of("pods").list():
             wanted = pod["spec"].get("resourceClaims") or ()
@@ -80,7 +80,7 @@ class ResourceClaimController(Controller):
     # -- claims of pods ----------------------------------------------------------------------
 
     async def _make(self, pod: Object) -> None:
-        """Every claim that the pod's templates ask for, and the pod's status that names them."""
+        """Create the claims for a pod's templates and record their names in its status."""
         made = {
             each["name"]: await self._made(pod, each)
             for each in pod["spec"].get("resourceClaims") or ()
@@ -91,7 +91,7 @@ class ResourceClaimController(Controller):
             await patch_status(self.client, pod, {"resourceClaimStatuses": told})
 
     async def _made(self, pod: Object, wanted: Object) -> str:
-        """The name of the claim; it is found by its owner, whether the status tells it or not."""
+        """Return a claim's name, creating it if needed. It is found by owner, not by pod status."""
         for claim in self._claims.by_index("owner", pod["metadata"]["uid"]):
             annotations = claim["metadata"].get("annotations") or {}
             if annotations.get(POD_CLAIM_NAME) == wanted["name"]:
@@ -119,7 +119,7 @@ class ResourceClaimController(Controller):
         releases = staying != held or (not staying and deleting and allocated)
         if releases:
             claim = await self._release(claim, staying)
-        # The scheduler protects a claim first, and allocates it then: that is left alone.
+        # The scheduler adds the finalizer before it allocates, so keep the finalizer in between.
         is_over = (releases or deleting) and not (claim.get("status") or {}).get("allocation")
         if protected and not staying and is_over:
             claim = await self._unprotect(claim)
@@ -127,7 +127,7 @@ class ResourceClaimController(Controller):
             await self._delete_of_done_pod(claim)
 
     async def _is_done(self, claim: Object, holder: Object) -> bool:
-        """Whether a pod has no use for the claim any more; of others we know nothing."""
+        """Whether a pod no longer needs the claim. Other kinds of consumers are never done."""
         if holder.get("resource") != "pods" or holder.get("apiGroup"):
             return False
         namespace, name = meta.namespace(claim), holder["name"]
@@ -139,7 +139,7 @@ class ResourceClaimController(Controller):
         return pod["metadata"]["uid"] != holder["uid"] or pods.is_terminated(pod)
 
     async def _release(self, claim: Object, staying: list[Object]) -> Object:
-        """Remove finished pods from the claim's reservations; deallocate a claim without any."""
+        """Remove finished pods from the claim's reservations, and deallocate it if none remain."""
         changed = copy.deepcopy(claim)
         status = changed.setdefault("status", {})
         status["reservedFor"] = staying
@@ -155,7 +155,7 @@ class ResourceClaimController(Controller):
         return await self.client.update(CLAIMS, changed)
 
     async def _delete_of_done_pod(self, claim: Object) -> None:
-        """Of a pod that has ended; if it is gone, the garbage collector does this."""
+        """Delete a finished pod's claim. The garbage collector handles deleted pods."""
         owner = meta.controller_of(claim)
         if owner is None or owner["kind"] != "Pod":
             return
@@ -166,7 +166,7 @@ class ResourceClaimController(Controller):
 
 
 def claim_of(pod: Object, name: str, template: Object) -> Object:
-    """What a template makes for a pod (pure)."""
+    """Build a pod's claim from a template."""
     given = template["spec"].get("metadata") or {}
     base = f"{pod['metadata']['name']}-{name}"[:MAX_BASE_CHARS]
     return {

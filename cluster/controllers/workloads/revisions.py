@@ -1,4 +1,4 @@
-"""ControllerRevisions: the templates that a DaemonSet or StatefulSet has had, to roll back to."""
+"""ControllerRevisions: the past templates of a DaemonSet or StatefulSet, for rollbacks."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _HASH_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def data_of(owner: Object) -> Object:
-    """The patch that brings back today's template; kubectl's rollout undo sends it.
+    """Return the patch that restores the current template, as `kubectl rollout undo` sends it.
 
-    Its keys are in order: other tools compare the text.
+    Its keys are sorted because other tools compare the text.
     """
     patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
     ordered: Object = json.loads(json.dumps(patch, sort_keys=True))
@@ -32,7 +32,7 @@ def data_of(owner: Object) -> Object:
 
 
 def apply(owner: Object, revision: Object) -> Object:
-    """The owner with the template of that revision."""
+    """Return the owner with the template of a revision."""
     template = copy.deepcopy(revision["data"]["spec"]["template"])
     template.pop("$patch", None)
     return {**owner, "spec": {**owner["spec"], "template": template}}
@@ -48,7 +48,7 @@ def by_number(revisions: Sequence[Object]) -> list[Object]:
 
 
 def same_data(one: Object, other: Object) -> bool:
-    """Whether both bring back the same pods."""
+    """Whether two revisions restore the same template."""
     return bool(_comparable(one) == _comparable(other))
 
 
@@ -58,8 +58,9 @@ def _comparable(data: Object) -> Any:
 
 
 def surplus(owner: Object, revisions: Sequence[Object], live: Collection[str]) -> list[Object]:
-    """The oldest beyond revisionHistoryLimit, none if that is negative; those with names in `live`
-    are not counted.
+    """Return the oldest revisions beyond revisionHistoryLimit, or none if that is negative.
+
+    Revisions whose names are in `live` are not counted.
     """
     limit = int(owner["spec"].get("revisionHistoryLimit", DEFAULT_LIMIT))
     if limit < 0:
@@ -75,11 +76,11 @@ class History:
         self._client = client
 
     async def of(self, owner: Object, cached: Sequence[Object]) -> list[Object]:
-        """Its revisions, oldest first; matching orphans are adopted."""
+        """Return an owner's revisions, oldest first, and adopt matching orphans."""
         return by_number(await adoption.claim(self._client, owner, cached, RESOURCE))
 
     async def current(self, owner: Object, revisions: list[Object]) -> Object:
-        """The revision of today's template: found, raised to be the newest, or made."""
+        """Find or create the revision of the current template, and make it the newest."""
         data = data_of(owner)
         newest = int(revisions[-1]["revision"]) if revisions else 0
         equal = [r for r in revisions if same_data(r.get("data") or {}, data)]
@@ -95,7 +96,7 @@ class History:
         return found
 
     async def _create(self, owner: Object, data: Object, number: int) -> Object:
-        """Names depend on the template; a name that another template has is passed over."""
+        """Create a revision named by its template's hash, with a new hash after a collision."""
         metadata, collisions = owner["metadata"], 0
         while True:
             digest = hash_of(data, collisions)

@@ -1,6 +1,6 @@
-"""StatefulSet: pods with names, host names and volumes that stay.
+"""The StatefulSet controller, for pods with stable names, host names and volumes.
 
-Their order is decided in statefulset_decision.
+`statefulset_decision` determines the order of operations.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class StatefulSetController(Controller):
         ]
 
     def _keys_of_pod(self, pod: Object) -> Iterable[str]:
-        """Its set, or else the one that waits until the pod's name is free."""
+        """Map a pod to its StatefulSet, or else to the set that is waiting for the pod's name."""
         waits = f"{meta.namespace(pod)}/{pod['metadata']['name'].rpartition('-')[0]}"
         return [*self._control.keys_of_pod(pod)] or ([waits] if self._sets.get(waits) else [])
 
@@ -50,7 +50,7 @@ class StatefulSetController(Controller):
         if owner is None:
             self._control.expected.forget(key)
             return None
-        # Before the pods are looked at: what is seen only later must not count as looked at.
+        # Check expectations before reading the pods, so that later events are not counted as seen.
         fresh = self._control.expected.satisfied(key)
         by_ordinal = await self._pods_of(owner)
         history = await self._history.of(owner, adoption.candidates(self._revisions, owner))
@@ -74,7 +74,7 @@ class StatefulSetController(Controller):
         return when_available(owner, by_ordinal.values(), now_s)
 
     async def _pods_of(self, owner: Object) -> dict[int, Object]:
-        """By ordinal; only pods with names of this set are adopted."""
+        """Return the set's pods by ordinal. Only pods with matching names are adopted."""
         name = owner["metadata"]["name"]
         found = self._control.candidates(owner)
         named = [pod for pod in found if decision.ordinal_of(pod, name) is not None]
@@ -93,7 +93,7 @@ class StatefulSetController(Controller):
         plan = decision.step(owner, by_ordinal, update["metadata"]["name"], now_s)
         for ordinal, pod in by_ordinal.items():
             await self._retain(owner, ordinal, pod)
-        # Claims of a pod are made before it, and each time it waits for a node.
+        # Claims are created before their pod, and again whenever the pod is pending.
         waiting = [n for n, pod in by_ordinal.items() if pods.phase(pod) == "Pending"]
         for ordinal in [*plan.create, *(n for n in waiting if n in decision.ordinals(owner))]:
             await self._claim_volumes(owner, ordinal)
@@ -128,7 +128,7 @@ class StatefulSetController(Controller):
                     raise
 
     async def _retain(self, owner: Object, ordinal: int, pod: Object) -> None:
-        """Keep the claims' owners as the retention policy says."""
+        """Update the claims' owner references according to the retention policy."""
         wanted = decision.claim_owner(owner, ordinal, pod)
         for template in decision.claims(owner, ordinal):
             claim = self._claims.get(meta.key(template))

@@ -1,7 +1,7 @@
-"""The pods of a StatefulSet: their identities, their order, and the next step to take. Pure.
+"""Computes the identities of a StatefulSet's pods and the next step to take. Pure.
 
-As upstream's defaultStatefulSetControl: pods come up from the lowest ordinal, go down from the
-highest, and are updated from the highest; one at a time unless they are managed in parallel.
+As in upstream's defaultStatefulSetControl, pods are created from the lowest ordinal, and deleted
+and updated from the highest. They change one at a time unless the policy is Parallel.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _NAME = re.compile(r"(.*)-([0-9]+)")
 
 
 def ordinal_of(pod: Object, owner_name: str) -> int | None:
-    """The number at the end of its name; None if it is not a name of this set."""
+    """Return the ordinal in a pod's name, or None if the name does not belong to this set."""
     match = _NAME.fullmatch(pod["metadata"]["name"])
     return int(match[2]) if match and match[1] == owner_name else None
 
@@ -54,7 +54,7 @@ def partition(owner: Object) -> int:
 
 
 def uses_current(owner: Object, ordinal: int, replicas_of_current: int) -> bool:
-    """Whether a pod that is made now has the revision before the update."""
+    """Whether a new pod with this ordinal gets the current revision instead of the update."""
     if strategy(owner).get("type", "RollingUpdate") != "RollingUpdate":
         return False
     rolling = strategy(owner).get("rollingUpdate")
@@ -68,14 +68,14 @@ def is_healthy(pod: Object) -> bool:
 
 @dataclass
 class Step:
-    """Ordinals to create, and pods to delete, now."""
+    """The ordinals to create and the pods to delete now."""
 
     create: list[int] = field(default_factory=list)
     delete: list[Object] = field(default_factory=list)
 
 
 def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: float) -> Step:
-    """What to do next; nothing while something has to be waited for."""
+    """Return the next step, which is empty while the set has to wait."""
     result = Step()
     one_by_one = not is_parallel(owner)
     wanted = ordinals(owner)
@@ -91,7 +91,7 @@ def step(owner: Object, by_ordinal: Mapping[int, Object], update: str, now_s: fl
 
 
 def _bring_up(owner: Object, pod: Object | None, ordinal: int, result: Step, now_s: float) -> bool:
-    """Whether the next ordinal has to wait for this one."""
+    """Plan the creation of one ordinal. Return whether the next ordinal must wait."""
     if pod is None:
         result.create.append(ordinal)
         return True
@@ -108,7 +108,7 @@ def _is_available(owner: Object, pod: Object, now_s: float) -> bool:
 
 
 def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, now_s: float) -> bool:
-    """Remove pods beyond the replicas, the highest first. Whether there are any."""
+    """Plan the deletion of surplus pods, highest first. Return whether there are any."""
     wanted = ordinals(owner)
     condemned = sorted((n for n in by_ordinal if n not in wanted), reverse=True)
     unhealthy = [n for n in sorted(by_ordinal) if not is_healthy(by_ordinal[n])]
@@ -128,7 +128,7 @@ def _take_down(owner: Object, by_ordinal: Mapping[int, Object], result: Step, no
 def _replace(
     owner: Object, by_ordinal: Mapping[int, Object], update: str, result: Step, now_s: float
 ) -> None:
-    """From the highest ordinal down to the partition, at most maxUnavailable down at once."""
+    """Plan updates from the highest ordinal down to the partition, within maxUnavailable."""
     wanted = ordinals(owner)
     present = {n: by_ordinal[n] for n in wanted if n in by_ordinal}
     limit = max_unavailable(owner)
@@ -139,7 +139,8 @@ def _replace(
         available = pod is not None and _is_available(owner, pod, now_s)
         old = pod is not None and revision_of(pod) != update and not pods.is_deleting(pod)
         if pod is not None and old and pod["metadata"]["uid"] not in going:
-            # A pod that is down already costs nothing; one at a time asks only those above.
+            # An unavailable pod can be replaced for free. With a limit of 1, only higher ordinals
+            # matter.
             if limit > 1 and available and down >= limit:
                 return
             result.delete.append(pod)
@@ -154,7 +155,7 @@ def max_unavailable(owner: Object) -> int:
 
 
 def identity(owner: Object, ordinal: int, revision: str) -> Object:
-    """The template with this pod's name, host name, labels and volumes of its own."""
+    """Return the template with one pod's name, host name, labels and volumes."""
     name = f"{owner['metadata']['name']}-{ordinal}"
     template: Object = copy.deepcopy(owner["spec"]["template"])
     labels = template.setdefault("metadata", {}).setdefault("labels", {})
@@ -178,7 +179,7 @@ def claim_names(owner: Object) -> list[str]:
 
 
 def claims(owner: Object, ordinal: int) -> list[Object]:
-    """The PersistentVolumeClaims of that ordinal."""
+    """Build the PersistentVolumeClaims of an ordinal."""
     found = []
     for template in owner["spec"].get("volumeClaimTemplates") or ():
         claim = copy.deepcopy(template)
@@ -194,7 +195,7 @@ def claims(owner: Object, ordinal: int) -> list[Object]:
 
 
 def claim_owner(owner: Object, ordinal: int, pod: Object | None) -> Object | None:
-    """Whose deletion takes the claim along, by persistentVolumeClaimRetentionPolicy."""
+    """Return a claim's owner under persistentVolumeClaimRetentionPolicy, or None."""
     policy = owner["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     condemned = ordinal not in ordinals(owner)
     if condemned and policy.get("whenScaled") == "Delete":
@@ -205,7 +206,7 @@ def claim_owner(owner: Object, ordinal: int, pod: Object | None) -> Object | Non
 def status_of(
     owner: Object, by_ordinal: Mapping[int, Object], current: str, update: str, now_s: float
 ) -> Object:
-    """Counters of revisions leave pods out that are being deleted."""
+    """Compute the status. The revision counters exclude terminating pods."""
     old = owner.get("status") or {}
     every = list(by_ordinal.values())
     staying = [pod for pod in every if not pods.is_deleting(pod)]

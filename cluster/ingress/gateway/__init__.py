@@ -1,4 +1,4 @@
-"""The Gateway API: what Gateways and HTTPRoutes ask for, and what their statuses say of it.
+"""The Gateway API: interprets Gateways and HTTPRoutes, and computes their statuses.
 
-Its kinds are custom resources that the user installs. Nothing is asked about them before.
+Its kinds are CRDs that the user installs. They are not watched before that.
 """

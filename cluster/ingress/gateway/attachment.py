@@ -1,4 +1,4 @@
-"""Which HTTPRoutes are served by which listeners, and what both are told. Pure."""
+"""Attaches HTTPRoutes to listeners and computes the resulting conditions. Pure."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ _MESSAGE_MAX = 1000
 
 @dataclass
 class Attached:
-    """`attached`: the HTTPRoutes of each listener, by its Gateway and its name. `parents`: of an
-    HTTPRoute, each of its references to our Gateways with what is said of it."""
+    """The result of attaching.
+
+    `attached` holds the HTTPRoutes of each listener, by Gateway and listener name. `parents` holds
+    each HTTPRoute's references to our Gateways, with their conditions.
+    """
 
     listeners: list[Listener]
     routes: list[Route] = field(default_factory=list)
@@ -34,7 +37,7 @@ class Attached:
 
     @property
     def entries(self) -> dict[Entry, bool]:
-        """Those that are served, and whether by TLS."""
+        """The served entries, and whether each uses TLS."""
         return {each.entry: each.is_secure for each in self.listeners if each.is_served}
 
 
@@ -68,7 +71,7 @@ def _check_size(route: Object, parents: Sequence[tuple[Object, Sequence[Listener
 def _of_gateway(
     route: Object, reference: Object, all_: Sequence[Listener]
 ) -> list[Listener] | None:
-    """None unless it refers to a Gateway of ours."""
+    """Return the listeners of the referenced Gateway, or None if it is not one of ours."""
     if reference.get("kind", "Gateway") != "Gateway" or reference.get("group", GROUP) != GROUP:
         return None
     key = f"{reference.get('namespace') or route['metadata']['namespace']}/{reference['name']}"
@@ -78,7 +81,7 @@ def _of_gateway(
 def _attach(
     route: Object, mine: Sequence[Listener], reference: Object, world: World, result: Attached
 ) -> list[Said]:
-    """To as many of the Gateway's listeners as it can be."""
+    """Attach a route to every listener of the Gateway that accepts it."""
     chosen = [each for each in mine if _is_meant(each, reference)]
     allowed = [each for each in chosen if each.allows(route, world)]
     names = route["spec"].get("hostnames") or ()

@@ -1,4 +1,4 @@
-"""The filters of HTTPRoutes, as actions. Pure."""
+"""Translates HTTPRoute filters to actions. Pure."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from cluster.machinery.meta import Object
 
 
 class Unsupported(ValueError):
-    """What no rule can have here; the message says what."""
+    """A rule uses an unsupported feature, which the message names."""
 
 
 def actions(filters: list[Object], prefix: str, listener: Listener) -> list[Action]:
-    """`prefix`: the path that was matched, if its beginning was. Redirects come last."""
+    """Translate filters, with redirects last. `prefix` is the matched path prefix, if any."""
     found = [action for each in filters for action in _of(each, prefix, listener)]
     return sorted(found, key=lambda action: isinstance(action, Redirect))
 
@@ -54,7 +54,7 @@ def _rewrite(given: Object, prefix: str) -> Iterator[Rewrite]:
 
 
 def _redirect(given: Object, prefix: str, listener: Listener) -> Iterator[Action]:
-    """To the port that is usual for a new scheme, else to the listener's."""
+    """Translate a redirect. The port defaults to the new scheme's, or else the listener's."""
     yield from _rewrite({"path": given.get("path")}, prefix)
     scheme = given.get("scheme") or ("https" if listener.is_secure else "http")
     port = given.get("port") or (0 if given.get("scheme") else listener.entry.port)

@@ -1,4 +1,4 @@
-"""Follows what Gateways depend on, as soon as the user has installed their kinds."""
+"""Watches the objects that Gateways depend on, once their CRDs are installed."""
 
 from __future__ import annotations
 
@@ -16,18 +16,21 @@ ROUTES = custom_resource(GROUP, "v1", "httproutes", "HTTPRoute")
 GRANTS = custom_resource(GROUP, "v1beta1", "referencegrants", "ReferenceGrant")
 _DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _NEW_S = 10.0
-"""A kind that was defined a moment ago may not be served yet."""
+"""The time to wait for a new CRD to be served."""
 
 
 class Following:
-    """`changed` is called whenever the world may be another one."""
+    """Watches Gateway API objects and calls `changed` whenever they may have changed."""
 
     def __init__(self, informers: Informers, changed: Callable[[], None]) -> None:
         self._informers, self._changed = informers, changed
         self._followed: set[Informer] = set()
 
     async def world(self) -> World | None:
-        """None while nothing is to be served: then no more than the classes are followed."""
+        """Return the current objects, or None without a GatewayClass of ours.
+
+        Until there is one, only GatewayClasses are watched.
+        """
         classes = await self._listed(CLASSES)
         if classes is None or not any(map(is_ours, classes.list())):
             return None
@@ -39,14 +42,14 @@ class Following:
         return World(classes.list(), gateways, routes, grants, namespaces, Known(services, secrets))
 
     async def _listed(self, kind: Resource) -> Informer | None:
-        """None if it is not served."""
+        """Return a synced informer for a kind, or None if the kind is not served."""
         definitions = await self._follow(self._informers.of(_DEFINITIONS, metadata_only=True))
         if definitions.get(kind.group_resource) is None:
             return None
         try:
             async with asyncio.timeout(_NEW_S):
                 return await self._follow(self._informers.of(kind))
-        except TimeoutError:  # its first objects are a change
+        except TimeoutError:  # Its first objects will trigger `changed`.
             return None
 
     async def _follow(self, informer: Informer) -> Informer:

@@ -1,4 +1,4 @@
-"""Which hosts a listener and a route have in common. Pure."""
+"""Intersects the host names of a listener and a route. Pure."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 
 def common(listener: str, route: Sequence[str]) -> list[str]:
-    """ "" is any host; none are in common if the list is empty."""
+    """Return the common host names, or an empty list if there are none. "" matches any host."""
     found = (_both(listener.lower(), each.lower()) for each in route or [""])
     return list(dict.fromkeys(each for each in found if each is not None))
 
 
 def _both(one: str, other: str) -> str | None:
-    """The narrower of the two, if it lies within the wider."""
+    """Return the more specific of two names if the other covers it, or None."""
     if _is_within(other, one):
         return other
     return one if _is_within(one, other) else None

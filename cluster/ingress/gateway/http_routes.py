@@ -1,4 +1,4 @@
-"""The rules of an HTTPRoute. Pure."""
+"""Translates the rules of an HTTPRoute. Pure."""
 
 from __future__ import annotations
 
@@ -26,9 +26,11 @@ _MAX_WEIGHT = 1_000_000
 
 @dataclass
 class Rules:
-    """`unsupported`: what of them is not served. Requests for that get an error: what is left of a
-    rule, or a more general one, could let through what was to be kept out. `served`: how many
-    matches there are beside."""
+    """The translated rules. `served` counts the supported matches.
+
+    `unsupported` lists the rest. Requests that match those get an error, because a partial rule or
+    a more general one could admit requests that were meant to be blocked.
+    """
 
     routes: list[Route] = field(default_factory=list)
     served: int = 0
@@ -46,7 +48,7 @@ def size(route: Object) -> int:
 
 
 def rules(route: Object, listener: Listener, hosts: Iterable[str], world: World) -> Rules:
-    """Of a route for the hosts that it has in common with a listener."""
+    """Translate a route's rules for the hosts that it shares with a listener."""
     found, names = Rules(), [*hosts]
     for number, rule in enumerate(route["spec"].get("rules") or [{}]):
         order = (*age(route), f"{number:04}")
@@ -61,7 +63,7 @@ def rules(route: Object, listener: Listener, hosts: Iterable[str], world: World)
 
 @dataclass(frozen=True)
 class _Place:
-    """Where a rule is read, and where to tell what is not served."""
+    """The context of a rule, and the list that collects unsupported features."""
 
     listener: Listener
     world: World
@@ -73,7 +75,7 @@ def _at(host: str, route: Route, order: tuple[str, ...]) -> Route:
 
 
 def _of_match(route: Object, rule: Object, given: Object, place: _Place) -> Route | None:
-    """None for requests that cannot be told from others."""
+    """Translate one match, or return None if its requests cannot be distinguished."""
     try:
         match = _match(given)
         made = Route(
@@ -106,7 +108,7 @@ def _backends(
 def _shares(
     route: Object, rule: Object, world: World, done: tuple[Action, ...]
 ) -> Iterator[tuple[int, Backend]]:
-    """Its backends with their weights."""
+    """Yield a rule's backends with their weights."""
     timeout_s = _timeout_s(rule.get("timeouts") or {})
     for reference in rule.get("backendRefs") or ():
         if reference.get("filters"):
@@ -118,7 +120,7 @@ def _shares(
 
 
 def backend(route: Object, reference: Object, world: World) -> tuple[Backend, Said | None]:
-    """One that cannot be used answers its share of requests itself, and there is a reason."""
+    """Resolve a backendRef. An invalid one becomes an error response, with a condition."""
     namespace = route["metadata"]["namespace"]
     service = Other.of(reference, "Service", namespace)
     if service is None:
@@ -153,7 +155,7 @@ def _match(given: Object) -> Match:
 
 
 def _pairs(given: Iterable[Object] | None, what: str) -> tuple[tuple[str, str], ...]:
-    """Of equal names the first counts; headers have no case."""
+    """Convert name/value matches. The first of each name applies; header names ignore case."""
     found: dict[str, str] = {}
     for each in given or ():
         if each.get("type", "Exact") != "Exact":
@@ -164,7 +166,7 @@ def _pairs(given: Iterable[Object] | None, what: str) -> tuple[tuple[str, str], 
 
 
 def _timeout_s(timeouts: Object) -> float:
-    """The shorter of both. 0 turns it off."""
+    """Return the shorter of the rule's timeouts. 0 disables the timeout."""
     given = [_seconds(text) for text in timeouts.values() if text]
     return min(given) if given else 0.0
 

@@ -1,4 +1,4 @@
-"""The listeners of Gateways: which ports, hosts and certificates they have. Pure."""
+"""Resolves the ports, host names and certificates of Gateway listeners. Pure."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ ROUTE = "HTTPRoute"
 PORTS_MAX = 500
 """Per namespace. Each port of a Gateway takes a NodePort and a socket of HAProxy."""
 _PROTOCOLS = {"HTTP": False, "HTTPS": True}
-"""Those that are served, and whether they have TLS."""
+"""The supported protocols, and whether each uses TLS."""
 
 
 @dataclass(frozen=True)
 class Listener:
-    """`said`: its conditions, as far as they do not depend on who serves it."""
+    """A listener. `said` holds the conditions that do not depend on the serving nodes."""
 
     gateway: Object
     spec: Object
@@ -46,13 +46,13 @@ class Listener:
 
     @property
     def is_served(self) -> bool:
-        """TLS may have some of its certificates."""
+        """Whether the listener is accepted and, for TLS, has at least one valid certificate."""
         accepted = holds(self.said, "Accepted")
         return accepted and (not self.is_secure or bool(self.certificates))
 
     @property
     def kinds(self) -> list[Object]:
-        """Of routes that it takes, among those that we know."""
+        """The supported route kinds that the listener allows."""
         wanted = (self.spec.get("allowedRoutes") or {}).get("kinds") or [{"kind": ROUTE}]
         has = any(each["kind"] == ROUTE and each.get("group", GROUP) == GROUP for each in wanted)
         return [{"group": GROUP, "kind": ROUTE}] if has else []
@@ -83,7 +83,7 @@ def _selects(selector: Object | None, namespace: Object | None) -> bool:
 
 
 def listeners(world: World) -> Iterator[Listener]:
-    """Of all our Gateways."""
+    """Yield the listeners of all our Gateways."""
     used = Counter[str]()
     for gateway in world.own_gateways:
         protocols: dict[int, bool] = {}
@@ -124,7 +124,7 @@ def _wrong_kinds(spec: Object) -> list[Said]:
 def _certificates(
     gateway: Object, spec: Object, world: World
 ) -> tuple[list[Certificate], list[Said]]:
-    """Those that can be used, and why others cannot."""
+    """Return a listener's valid certificates, and conditions for the invalid ones."""
     tls, found, problems = spec.get("tls") or {}, [], []
     if tls.get("mode", "Terminate") != "Terminate":
         text = f"TLS mode {tls['mode']} is not served here: Terminate is"

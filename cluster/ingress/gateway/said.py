@@ -1,4 +1,4 @@
-"""Conditions, as they are decided. Whoever writes them adds when they came about."""
+"""Conditions without timestamps, which are added when the status is written."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class Said(NamedTuple):
-    """`reason`: one of those that the Gateway API has for this type."""
+    """A condition. `reason` is one that the Gateway API defines for this type."""
 
     type: str
     is_true: bool

@@ -1,4 +1,4 @@
-"""The statuses of GatewayClasses, Gateways and HTTPRoutes. Pure."""
+"""Builds the statuses of GatewayClasses, Gateways and HTTPRoutes. Pure."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def of_gateway(
 
 
 def of_route(route: Object, found: Attached, report: Report | None, now_s: float) -> Object:
-    """What other controllers say of their parents stays."""
+    """Build an HTTPRoute's status, keeping the entries of other controllers."""
     old = (route.get("status") or {}).get("parents") or []
     others = [each for each in old if each.get("controllerName") != CONTROLLER]
     mine = []
@@ -95,7 +95,7 @@ def _address(reached: Object) -> Object:
 
 
 def _conditions(obj: Object, old: Object, said: Iterable[Said], now_s: float) -> list[Object]:
-    """With the times of those that were so before."""
+    """Build conditions, keeping the transition times of those that have not changed."""
     known = {each["type"]: each for each in old.get("conditions") or ()}
     found: Object = {"status": {"conditions": []}}
     for each in said:

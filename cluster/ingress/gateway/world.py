@@ -1,4 +1,4 @@
-"""All objects that decide what Gateways serve."""
+"""A snapshot of all objects that determine what Gateways serve."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.meta import Object
 
 GROUP = "gateway.networking.k8s.io"
 CONTROLLER = "raykube.dev/gateway"
-"""Of the GatewayClasses that are served here."""
+"""The controllerName of the GatewayClasses that raykube serves."""
 
 
 @dataclass(frozen=True)
@@ -25,13 +25,13 @@ class World:
 
     @property
     def own_gateways(self) -> list[Object]:
-        """Of our classes, the oldest first."""
+        """The Gateways of our classes, oldest first."""
         ours = {each["metadata"]["name"] for each in self.classes if is_ours(each)}
         found = [each for each in self.gateways if each["spec"].get("gatewayClassName") in ours]
         return sorted(found, key=age)
 
     def grants_from(self, kind: str, namespace: str, other: Other) -> bool:
-        """Whether a Gateway or an HTTPRoute of a namespace may refer to an object of another."""
+        """Whether a Gateway or HTTPRoute in `namespace` may refer to the object `other`."""
         if namespace == other.namespace:
             return True
         source = {"group": GROUP, "kind": kind, "namespace": namespace}
@@ -44,7 +44,7 @@ class World:
 
 @dataclass(frozen=True)
 class Other:
-    """A Service or a Secret that is referred to."""
+    """A referenced Service or Secret."""
 
     kind: str
     namespace: str
@@ -52,7 +52,7 @@ class Other:
 
     @classmethod
     def of(cls, reference: Object, kind: str, namespace: str) -> Other | None:
-        """None if the reference is to something else. `kind`: what is expected, and the default."""
+        """Parse a reference, or return None unless it has the expected (and default) `kind`."""
         if reference.get("group") or reference.get("kind", kind) != kind:
             return None
         return cls(kind, reference.get("namespace") or namespace, reference["name"])

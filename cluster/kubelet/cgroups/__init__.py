@@ -1,5 +1,5 @@
-"""Control groups of a node: the QoS tree, limits of pods and containers, what they use.
+"""A node's cgroups: the QoS hierarchy, the limits of pods and containers, and their usage.
 
-`limits` and `shares` are pure; `tree` writes the files of cgroup v1 or v2, `detection` finds out
-which there are, `pods` keeps the groups of a node's pods.
+`limits` and `resources` are pure. `tree` writes cgroup v1 or v2 files, `detection` finds the usable
+hierarchies, and `pods` manages the cgroups of a node's pods.
 """

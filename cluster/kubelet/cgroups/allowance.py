@@ -1,4 +1,4 @@
-"""CPUs and memory that this machine, or the container around it, may use."""
+"""Reads the CPU and memory limits of the container that this process may be running in."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from dataclasses import dataclass
 from cluster.kubelet.cgroups.swap import MOUNT
 
 _NO_LIMIT_BYTES = 1 << 60
-"""cgroup v1 has a number for it too."""
+"""cgroup v1 reports "no limit" as a very large number."""
 
 
 @dataclass(frozen=True)
 class Memory:
     limit_bytes: int
     available_bytes: int
-    """What is free, with memory that can be reclaimed from the page cache."""
+    """Free memory, including reclaimable page cache."""
 
 
 def memory(mount: str = MOUNT) -> Memory | None:
-    """None: as much as there is."""
+    """Return the memory limit and usage, or None if there is no limit."""
     v1 = os.path.join(mount, "memory")
     limit = _number(mount, "memory.max") or _number(v1, "memory.limit_in_bytes")
     if not limit or limit >= _NO_LIMIT_BYTES:
@@ -30,11 +30,11 @@ def memory(mount: str = MOUNT) -> Memory | None:
 
 
 def cpu_milli(mount: str = MOUNT) -> int | None:
-    """Thousandths of a processor. None: all there are."""
+    """Return the CPU quota in millicores, or None if there is no limit."""
     v1 = os.path.join(mount, "cpu")
     quota, _, period = _text(mount, "cpu.max").partition(" ")
     quota, period = quota or _text(v1, "cpu.cfs_quota_us"), period or _text(v1, "cpu.cfs_period_us")
-    if not quota.isdigit() or not period.isdigit():  # "max", -1, or nothing
+    if not quota.isdigit() or not period.isdigit():  # "max", -1 or a missing file.
         return None
     return int(quota) * 1000 // int(period)
 

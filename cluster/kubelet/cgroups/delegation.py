@@ -1,8 +1,8 @@
-"""Finds the cgroup v2 folder that systemd or a container runtime lets us divide.
+"""Finds the cgroup v2 directory that systemd or a container runtime has delegated to us.
 
-A group that was delegated is its owner's to divide; everywhere else systemd is the only one who
-may (https://systemd.io/CGROUP_DELEGATION). But a group that has processes of its own cannot hand
-controllers down, so these move to a group below it first.
+Only the owner of a delegated cgroup may subdivide it; all others belong to systemd
+(https://systemd.io/CGROUP_DELEGATION). A cgroup with processes cannot enable controllers for its
+children, so those processes are first moved to a child.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ import os
 from collections.abc import Iterable
 
 _MARK = "user.delegate"
-"""What systemd sets, to "1", on the groups of units with Delegate=yes."""
+"""The extended attribute that systemd sets to "1" on units with Delegate=yes."""
 PROCESSES = "raykube-processes"
 _ROUNDS = 100
 
 
 def in_order(folders: Iterable[str]) -> list[str]:
-    """From those of our own group and the groups above it, nearest first, to the order to try.
+    """Order our cgroup and its ancestors (given nearest first) by preference.
 
-    What was delegated comes first. Then the top, where nothing is removed when a login or a
-    service ends.
+    Delegated cgroups come first. The rest follow from the root down, because the root is not
+    removed when a login session or service stops.
     """
     found = list(folders)
     ours = [folder for folder in found if is_delegated(folder)]
@@ -29,7 +29,7 @@ def in_order(folders: Iterable[str]) -> list[str]:
 
 
 def is_delegated(folder: str) -> bool:
-    """The top that a container sees is its own; the machine's has no cgroup.type."""
+    """Whether a cgroup is delegated. A container's root is; the host's has no cgroup.type."""
     if os.path.ismount(folder):
         return os.path.exists(os.path.join(folder, "cgroup.type"))
     try:
@@ -39,7 +39,7 @@ def is_delegated(folder: str) -> bool:
 
 
 def make_room(folder: str) -> None:
-    """Move the processes of a delegated group one level down. Raises OSError if we may not."""
+    """Move a delegated cgroup's processes to a child. Raises OSError if not permitted."""
     members = os.path.join(folder, "cgroup.procs")
     for _ in range(_ROUNDS):
         with open(members, encoding="utf-8") as file:

@@ -1,7 +1,7 @@
-"""Finds out by trial which control groups a node can have here.
+"""Detects which cgroups a node can use on this host, by trying to create them.
 
-With v1 the node's groups are below the group that this process is in, or the nearest one above it
-that can be used; with v2 see `delegation`.
+With v1, the node's cgroups are below this process's cgroup or its nearest usable ancestor. For v2,
+see `delegation`.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ RECORD = "cgroups.json"
 
 
 def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
-    """The groups of the node with this folder: those of its last kubelet, or new ones; or None.
+    """Return the node's existing cgroup tree or a new one, or None if none can be created.
 
-    A group is the same for all kubelets of a node, wherever they were started: see RECORD.
-    `at_top`: right below the first group of all, where others find it by `Tree.name`.
+    The tree is recorded (RECORD), so it stays the same wherever the kubelet is restarted from. With
+    `at_top`, it is directly below the root, where other programs find it by `Tree.name`.
     """
     known = recorded(data_dir)
     if known is not None and known.exists(""):
@@ -39,14 +39,13 @@ def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
 
 
 def with_cpusets(tree: Tree, data_dir: str) -> Tree | None:
-    """The same groups, which can also say on which processors containers run. None if they cannot
-    here."""
+    """Return the tree with the cpuset controller added, or None if that is unavailable."""
     if "cpuset" in tree.roots:
         return tree
     try:
         found = _with_cpusets_v2(tree) if tree.version == 2 else _with_cpusets_v1(tree)
     except OSError as error:
-        log.warning("no control groups for processors: %s", error)
+        log.warning("failed to enable the cpuset controller: %s", error)
         return None
     if found is not None:
         write_json(os.path.join(data_dir, RECORD), found.record())
@@ -61,7 +60,7 @@ def _with_cpusets_v2(tree: Tree) -> Tree:
 
 
 def _with_cpusets_v1(tree: Tree) -> Tree | None:
-    """Below the group that this process is in, as the others."""
+    """Add the v1 cpuset hierarchy, below this process's cgroup like the others."""
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
         mounted = [each for each in _cgroup_mounts(file.read()) if "cpuset" in each[3]]
     with open("/proc/self/cgroup", encoding="utf-8") as file:
@@ -75,7 +74,7 @@ def _with_cpusets_v1(tree: Tree) -> Tree | None:
 
 
 def _everywhere(tree: Tree | None, name: str) -> Tree | None:
-    """With v1 container runtimes make groups in every hierarchy: all are to go with the tree."""
+    """Add all v1 hierarchies, so that the cgroups that runtimes create there are removed too."""
     if tree is None or tree.version != 1:
         return tree
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
@@ -97,7 +96,7 @@ def recorded(data_dir: str) -> Tree | None:
 def detect(
     name: str, mounts: str = "/proc/self/mountinfo", own: str = "/proc/self/cgroup"
 ) -> Tree | None:
-    """The best tree called `name` that works here; it exists then."""
+    """Create and return the best tree named `name` that works on this host, or None."""
     with open(mounts, encoding="utf-8") as file:
         mounted = list(_cgroup_mounts(file.read()))
     with open(own, encoding="utf-8") as file:
@@ -106,7 +105,7 @@ def detect(
 
 
 Mounted = tuple[str, str, str, frozenset[str]]
-"""Mount point, the hierarchy's folder that is mounted there, file system type, its options."""
+"""(mount point, mounted subdirectory of the hierarchy, file system type, options)"""
 
 
 def _cgroup_mounts(text: str) -> Iterator[Mounted]:
@@ -119,7 +118,7 @@ def _cgroup_mounts(text: str) -> Iterator[Mounted]:
 
 
 def _own_paths(text: str) -> Iterator[tuple[str, str]]:
-    """This process's group by controller; "" is v2's."""
+    """Yield this process's cgroup for each controller. "" denotes cgroup v2."""
     for line in text.splitlines():
         _, names, path = line.split(":", 2)
         for name in names.split(","):
@@ -127,7 +126,7 @@ def _own_paths(text: str) -> Iterator[tuple[str, str]]:
 
 
 def _candidates(mount: str, shown: str, own: str) -> Iterator[str]:
-    """The folder of the own group, then each one above it up to the mount's own."""
+    """Yield this process's cgroup directory and its ancestors up to the mount point."""
     inside = own.removeprefix(shown.rstrip("/")).strip("/")
     parts = inside.split("/") if inside else []
     for end in range(len(parts), -1, -1):
@@ -137,7 +136,7 @@ def _candidates(mount: str, shown: str, own: str) -> Iterator[str]:
 
 
 def _detect_v1(name: str, mounted: list[Mounted], paths: dict[str, str]) -> Tree | None:
-    """Without memory and pids it is not worth while: then v2 may have them."""
+    """Build a v1 tree, or return None without memory and pids, which v2 may then have."""
     roots = {}
     for controller in CONTROLLERS:
         for mount, shown, kind, options in mounted:

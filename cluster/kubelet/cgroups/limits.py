@@ -1,6 +1,6 @@
-"""Limits of a control group, and the files of cgroup v1 and v2 that set them. Pure.
+"""cgroup limits, and the v1 and v2 files that set them. Pure.
 
-The numbers are upstream's (pkg/kubelet/cm/helpers_linux.go) and, for v2, runc's.
+The conversions are upstream's (pkg/kubelet/cm/helpers_linux.go) and, for v2, runc's.
 """
 
 from __future__ import annotations
@@ -15,27 +15,27 @@ UNLIMITED = -1
 
 @dataclass(frozen=True)
 class Limits:
-    """None leaves a setting as it is; UNLIMITED takes a limit away. `cpu_quota_us` per 100 ms."""
+    """cgroup limits. None keeps a setting, and UNLIMITED removes it. The quota is per 100 ms."""
 
     cpu_shares: int | None = None
     cpu_quota_us: int | None = None
     memory_bytes: int | None = None
     pids: int | None = None
     kill_together: bool = False
-    """Kill all processes of the group when it runs out of memory, not just one (v2 only)."""
+    """On OOM, kill all processes of the cgroup instead of one (v2 only)."""
     swap_bytes: int = 0
-    """Beside the memory, where that is limited or freed (v2 only)."""
+    """The swap limit, which is set together with the memory limit (v2 only)."""
     cpus: str = ""
-    """Processors, as 0-3,8; "" leaves them as they are."""
+    """A CPU list such as 0-3,8, or "" to keep the current one."""
 
 
 UNLIMITED_GROUP = Limits(cpu_quota_us=UNLIMITED, memory_bytes=UNLIMITED)
-"""What the groups above it have is enforced all the same."""
+"""No limits. The limits of ancestor cgroups still apply."""
 
 
 @dataclass(frozen=True)
 class Setting:
-    """One file of one controller and what is to be in it."""
+    """The value to write to one file of one controller."""
 
     controller: str
     file: str
@@ -47,14 +47,14 @@ def shares(cpu_milli: int) -> int:
 
 
 def quota_us(cpu_milli: int) -> int:
-    """Processor time per 100 ms; no limit for 0."""
+    """Convert millicores to a quota per 100 ms. 0 means no limit."""
     if cpu_milli <= 0:
         return UNLIMITED
     return max(_QUOTA_US_MIN, cpu_milli * PERIOD_US // 1000)
 
 
 def weight(cpu_shares: int) -> int:
-    """cpu.weight of v2 for cpu.shares of v1: 2 is 1, 262144 is 10000 (KEP-2254)."""
+    """Convert v1 cpu.shares to v2 cpu.weight: 2 becomes 1, and 262144 10000 (KEP-2254)."""
     return 1 + (cpu_shares - SHARES_MIN) * 9999 // (SHARES_MAX - SHARES_MIN)
 
 

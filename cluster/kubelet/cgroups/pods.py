@@ -1,4 +1,4 @@
-"""The control groups of a node's pods: kubepods, its QoS classes, pods, and their removal."""
+"""Manages the cgroups of a node's pods: kubepods, its QoS classes and each pod."""
 
 from __future__ import annotations
 
@@ -20,9 +20,11 @@ _CLASSES = ("", "/burstable", "/besteffort")
 
 
 class PodGroups:
-    """`pids_max`: of one pod; `may_swap`: whether containers may have a limit of swap above 0;
-    `has_own_cpus`: whether a pod needs no quota of processor time. Everything raises OSError, from
-    the kernel."""
+    """The pod cgroups. All methods can raise OSError.
+
+    `pids_max` is the PID limit per pod. `may_swap` allows containers a swap limit above 0.
+    `has_own_cpus` says whether a pod has exclusive CPUs and so needs no quota.
+    """
 
     def __init__(
         self,
@@ -47,15 +49,15 @@ class PodGroups:
                     self._paths[name.removeprefix("pod")] = f"{ROOT}{kind}/{name}"
 
     def _swapping(self, limits: Limits) -> Limits:
-        """Swap is for each container to be limited."""
+        """Leave swap to be limited per container."""
         return replace(limits, swap_bytes=self._swap_bytes)
 
     def uids(self) -> list[str]:
-        """Of pods that have a group, those of an earlier kubelet too."""
+        """Return the UIDs of pods with a cgroup, including those from an earlier kubelet."""
         return list(self._paths)
 
     def set_up(self, pod: Object) -> str:
-        """The pod's group, made or brought up to date; its path in the tree."""
+        """Create or update a pod's cgroup and return its path in the tree."""
         path = self._paths.get(pod["metadata"]["uid"]) or resources.pod_path(pod)
         limits = self._swapping(resources.pod_limits(pod, self._pids_max))
         if self._has_own_cpus(pod["metadata"]["uid"]):
@@ -65,7 +67,7 @@ class PodGroups:
         return path
 
     def refuse_less_than_used(self, pod: Object) -> None:
-        """Raises OSError if the pod uses more memory than it is to have."""
+        """Raise OSError if the pod uses more memory than its new limit."""
         path = self.path(pod["metadata"]["uid"])
         limit = resources.pod_limits(pod).memory_bytes
         usage = self.tree.usage(path) if path and limit != UNLIMITED else None
@@ -75,26 +77,26 @@ class PodGroups:
             raise OSError(errno.EBUSY, text)
 
     def loosen(self, uid: str) -> None:
-        """No limits of cpu and memory but the containers' own, until the next `set_up`."""
+        """Lift the pod's CPU and memory limits until the next `set_up`."""
         if path := self._paths.get(uid):
             self.tree.limit(path, self._swapping(UNLIMITED_GROUP))
 
     def path(self, uid: str) -> str:
-        """ "" for a pod without a group."""
+        """Return the path of a pod's cgroup, or "" if it has none."""
         return self._paths.get(uid, "")
 
     def balance(self, pods: Iterable[Object]) -> None:
-        """The class of burstable pods weighs as much as all its pods together."""
+        """Set the CPU shares of the Burstable class to the sum of its pods' requests."""
         wanted = resources.burstable_shares(pods)
         if wanted != self._burstable:
             self.tree.limit(f"{ROOT}/burstable", Limits(cpu_shares=wanted))
             self._burstable = wanted
 
     def remove(self, uid: str) -> None:
-        """Whatever still runs in it is killed: nothing of a pod outlives it."""
+        """Remove a pod's cgroup, and kill any processes that are still in it."""
         path = self._paths.pop(uid, "")
         if not path:
             return
         if killed := self.tree.kill(path):
-            log.warning("pod %s left %d processes behind: killed", uid, killed)
+            log.warning("pod %s: killed %d leftover processes", uid, killed)
         self.tree.remove(path)

@@ -1,6 +1,6 @@
-"""Limits of control groups from the requests and limits of pods. Pure.
+"""Derives cgroup limits from the requests and limits of pods. Pure.
 
-After upstream's ResourceConfigForPod and kuberuntime's generateLinuxContainerResources.
+This follows upstream's ResourceConfigForPod and generateLinuxContainerResources.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from cluster.machinery.pod_amounts import Amounts, add, of_containers
 
 
 def pod_path(pod: Object) -> str:
-    """Guaranteed pods are beside the groups of the two other classes."""
+    """Return a pod's cgroup path. Guaranteed pods are directly below kubepods."""
     kind = qos.class_of(pod["spec"])
     middle = "" if kind == "Guaranteed" else f"{kind.lower()}/"
     return f"kubepods/{middle}pod{pod['metadata']['uid']}"
 
 
 def amounts(texts: Any) -> Amounts:
-    """cpu in milli-CPUs and memory in bytes; other resources have no groups."""
+    """Parse cpu into millicores and memory into bytes, and ignore other resources."""
     found: Amounts = {}
     for name, text in (texts or {}).items():
         if name in ("cpu", "memory"):
@@ -36,7 +36,7 @@ def _of(container: Object, part: str) -> Amounts:
 
 
 def _total(pod: Object, part: str) -> Amounts:
-    """Of all containers, the pod's own amounts before them, and the overhead."""
+    """Return a pod's total requests or limits, with pod-level values and the overhead."""
     spec = pod["spec"]
     found = of_containers(spec, lambda container: _of(container, part))
     found |= amounts((spec.get("resources") or {}).get(part))
@@ -47,7 +47,7 @@ def _total(pod: Object, part: str) -> Amounts:
 
 
 def is_limited(pod: Object, name: str) -> bool:
-    """Whether the pod as a whole, or every container of it, has a limit of this resource."""
+    """Whether the pod has a pod-level limit for this resource, or all its containers do."""
     spec = pod["spec"]
     if name in amounts((spec.get("resources") or {}).get("limits")):
         return True
@@ -85,13 +85,13 @@ def container_limits(wanted: Resources) -> Limits:
 
 
 def burstable_shares(pods: Iterable[Object]) -> int:
-    """What all pods of the class ask for together."""
+    """Return the CPU shares for the total requests of all Burstable pods."""
     burstable = [pod for pod in pods if qos.class_of(pod["spec"]) == "Burstable"]
     return shares(sum(_total(pod, "requests").get("cpu", 0) for pod in burstable))
 
 
 def node_limits(allocatable: Amounts, pids_max: int = UNLIMITED) -> Limits:
-    """All pods of a node together: what is left after the reservations."""
+    """Return the limits for all pods together, which are the node's allocatable resources."""
     return Limits(
         cpu_shares=shares(allocatable.get("cpu", 0)),
         memory_bytes=allocatable.get("memory", 0) or UNLIMITED,

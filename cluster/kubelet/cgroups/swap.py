@@ -1,4 +1,4 @@
-"""How containers of a container runtime are kept from swapping: by the file that can limit it."""
+"""Finds the cgroup file through which a container runtime can limit swap."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ V2, V1 = "memory.swap.max", "memory.memsw.limit_in_bytes"
 
 
 def file_of_machine(mount: str = MOUNT) -> str:
-    """V2, V1, or "" where the kernel does not count swap; then nothing may be asked for."""
+    """Return V2, V1, or "" if the kernel has no swap accounting and no limit may be set."""
     if os.path.exists(os.path.join(mount, "memory", V1)):
         return V1
     is_v2 = os.path.exists(os.path.join(mount, "cgroup.controllers"))

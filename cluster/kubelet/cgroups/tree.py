@@ -1,7 +1,7 @@
-"""The control groups below one folder of each hierarchy: made, limited, read, ended, removed.
+"""Creates, limits, reads, kills and removes the cgroups below one root directory.
 
-With cgroup v1 every controller may have a hierarchy of its own, and a group is a folder of the
-same name in each; with v2 there is one. Errors are OSError, from the kernel.
+With cgroup v1, each controller may have its own hierarchy, and a cgroup is a directory with the
+same name in each. cgroup v2 has a single hierarchy. Kernel errors are raised as OSError.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _ROUND_S = 0.01
 
 @dataclass(frozen=True)
 class Tree:
-    """`roots`: folder by controller (v1), or the one folder for each controller there is (v2)."""
+    """A cgroup tree. `roots` maps each controller to its directory, which is shared with v2."""
 
     version: int
     roots: Mapping[str, str]
@@ -44,7 +44,7 @@ class Tree:
 
     @property
     def name(self) -> str:
-        """Of its own folder in each hierarchy."""
+        """The name of the tree's root directory in each hierarchy."""
         return os.path.basename(next(iter(self.roots.values())))
 
     def record(self) -> dict[str, Any]:
@@ -55,14 +55,14 @@ class Tree:
         return cls(int(record["version"]), dict(record["roots"]))
 
     def folders(self, path: str) -> list[str]:
-        """Of a group, each once."""
+        """Return the distinct directories of a cgroup."""
         return list(dict.fromkeys(_join(root, path) for root in self.roots.values()))
 
     def exists(self, path: str) -> bool:
         return all(os.path.isdir(folder) for folder in self.folders(path))
 
     def create(self, path: str, limits: Limits = Limits()) -> None:  # noqa: B008 - frozen
-        """With the groups above it; safe to repeat."""
+        """Create a cgroup and its ancestors. Idempotent."""
         if self.version == 2:
             parts = [part for part in path.split("/") if part]
             for end in range(len(parts)):
@@ -74,7 +74,7 @@ class Tree:
         self.limit(path, limits)
 
     def _delegate(self, path: str) -> None:
-        """v2: controllers work in a group once the group above hands them down."""
+        """Enable the controllers for a cgroup's children, as v2 requires."""
         (folder,) = self.folders(path)
         os.makedirs(folder, mode=0o755, exist_ok=True)
         wanted = set(self.roots)
@@ -84,7 +84,7 @@ class Tree:
             _write(os.path.join(folder, "cgroup.subtree_control"), text)
 
     def limit(self, path: str, limits: Limits) -> None:
-        """What no controller is here for is left out."""
+        """Apply limits, skipping those whose controller is unavailable."""
         settings = v1_settings(limits) if self.version == 1 else v2_settings(limits)
         for setting in settings:
             if setting.controller in self.roots:
@@ -96,19 +96,19 @@ class Tree:
             _write(file, setting.text)
         except FileNotFoundError:
             if os.path.isdir(os.path.dirname(file)):
-                return  # this kernel was built without it
+                return  # This kernel was built without the feature.
             raise
         except OSError as error:
             if error.errno != errno.EINVAL or not _exceeds_groups_above(file, setting):
                 raise
-            _write(file, str(UNLIMITED))  # theirs holds
+            _write(file, str(UNLIMITED))  # The ancestor's quota applies.
 
     def members_files(self, path: str) -> list[str]:
-        """A process that writes "0" to each of them is in the group from then on."""
+        """Return the files to which a process writes "0" to join the cgroup."""
         return [os.path.join(folder, "cgroup.procs") for folder in self.folders(path)]
 
     def kills_file(self, path: str) -> str:
-        """The file whose line "oom_kill N" counts processes killed for lack of memory, or ""."""
+        """Return the file with the cgroup's "oom_kill N" counter, or ""."""
         if "memory" not in self.roots:
             return ""
         name = "memory.oom_control" if self.version == 1 else "memory.events"
@@ -128,7 +128,7 @@ class Tree:
                     _write(os.path.join(base, "freezer.state"), "THAWED")
 
     def processes(self, path: str) -> set[int]:
-        """Of this group and those below it."""
+        """Return the PIDs in a cgroup and its descendants."""
         found: set[int] = set()
         for folder in self.folders(path):
             for base, _, _ in os.walk(folder):
@@ -136,13 +136,13 @@ class Tree:
         return found
 
     def usage(self, path: str) -> Usage | None:
-        """None once it is gone. Version 1 does not tell what is swapped."""
+        """Read a cgroup's usage, or return None if it is gone. v1 does not report swap."""
         if not self.exists(path):
             return None
         return _usage_v1(self, path) if self.version == 1 else _usage_v2(self, path)
 
     def kill(self, path: str) -> int:
-        """SIGKILL to all in it and below, until nobody is left; how many were seen."""
+        """SIGKILL all processes in a cgroup and its descendants, and return their number."""
         seen: set[int] = set()
         for _ in range(_KILL_ROUNDS):
             now = self.processes(path)
@@ -156,14 +156,14 @@ class Tree:
         return len(seen)
 
     def remove(self, path: str) -> None:
-        """With all below it. Raises OSError (EBUSY) if a process is in it."""
+        """Remove a cgroup and its descendants. Raises OSError (EBUSY) if it has processes."""
         for folder in self.folders(path):
             for base, _, _ in os.walk(folder, topdown=False):
                 with contextlib.suppress(FileNotFoundError):
                     os.rmdir(base)
 
     def children(self, path: str) -> list[str]:
-        """The names of the groups right below, of every hierarchy."""
+        """Return the names of a cgroup's direct children in all hierarchies."""
         found: set[str] = set()
         for folder in self.folders(path):
             with contextlib.suppress(FileNotFoundError):
@@ -172,7 +172,7 @@ class Tree:
 
 
 def _inherit_processors(root: str, path: str) -> None:
-    """v1: no process can be in a group before it has been told processors and memory."""
+    """Initialize cpuset.cpus and cpuset.mems, without which no process can join on v1."""
     folder = root
     for part in ("", *(part for part in path.split("/") if part)):
         folder = _join(folder, part)
@@ -186,7 +186,7 @@ def _join(root: str, path: str) -> str:
 
 
 def _read(folder: str, name: str) -> str:
-    """ "" where there is no such file."""
+    """Read a cgroup file, or return "" if it does not exist."""
     try:
         with open(os.path.join(folder, name), encoding="utf-8") as file:
             return file.read()
@@ -200,9 +200,9 @@ def _write(path: str, text: str) -> None:
 
 
 def _exceeds_groups_above(file: str, setting: Setting) -> bool:
-    """v1 takes no quota of processor time that is higher than that of a group above.
+    """Whether a quota exceeds an ancestor's, which v1 rejects.
 
-    So the nearest one with a quota has the lowest.
+    For the same reason, the nearest ancestor with a quota has the lowest one.
     """
     folder = os.path.dirname(os.path.dirname(file))
     while setting.file == _QUOTA and (text := _read(folder, _QUOTA)):

@@ -1,4 +1,4 @@
-"""Processors that containers have for themselves (upstream's CPU manager, policy static).
+"""Exclusive CPUs for containers, like upstream's CPU manager with the static policy.
 
-`allocation` chooses them, `manager` keeps who has which.
+`allocation` chooses the CPUs, and `manager` tracks the assignments.
 """

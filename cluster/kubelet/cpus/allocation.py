@@ -1,4 +1,4 @@
-"""Which processors a container gets: whole cores first, of as few sockets as possible. Pure."""
+"""Chooses a container's CPUs: whole cores first, on as few sockets as possible. Pure."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Collection, Iterable, Mapping
 Core = tuple[int, int]
 """(socket, core)"""
 Topology = Mapping[int, Core]
-"""By processor."""
+"""The core of each CPU."""
 
 
 def parse(text: str) -> frozenset[int]:
-    """A list as the kernel writes it: 0-3,8. Raises ValueError."""
+    """Parse a kernel CPU list such as 0-3,8. Raises ValueError."""
     found: set[int] = set()
     for part in filter(None, text.strip().split(",")):
         first, _, last = part.partition("-")
@@ -35,7 +35,7 @@ def threads_per_core(topology: Topology) -> int:
 
 
 def take(topology: Topology, free: Collection[int], count: int) -> frozenset[int] | None:
-    """None if there are too few."""
+    """Choose `count` of the free CPUs, or return None if there are too few."""
     if len(free) < count:
         return None
     chosen: list[int] = []
@@ -52,7 +52,7 @@ def take(topology: Topology, free: Collection[int], count: int) -> frozenset[int
 
 
 def whole_cores(topology: Topology, free: Collection[int]) -> int:
-    """How many processors are on cores that nobody has a part of."""
+    """Return the number of CPUs on completely free cores."""
     cores = _by_core(topology, free)
     return sum(len(each) for core, each in cores.items() if len(each) == _size(topology, core))
 
@@ -69,7 +69,7 @@ def _size(topology: Topology, core: Core) -> int:
 
 
 def _in_order(topology: Topology, cores: Mapping[Core, Collection[int]]) -> list[Core]:
-    """The socket with the most that is free first."""
+    """Sort cores, starting with the socket that has the most free CPUs."""
     free: dict[int, int] = defaultdict(int)
     for (socket, _), members in cores.items():
         free[socket] += len(members)
@@ -77,5 +77,5 @@ def _in_order(topology: Topology, cores: Mapping[Core, Collection[int]]) -> list
 
 
 def _broken_first(topology: Topology, cores: Mapping[Core, Collection[int]]) -> list[Core]:
-    """So that whole cores stay whole."""
+    """Sort partly used cores first, so that whole cores stay available."""
     return sorted(cores, key=lambda core: (len(cores[core]) == _size(topology, core), core))

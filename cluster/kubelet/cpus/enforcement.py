@@ -1,4 +1,4 @@
-"""Brings containers that run to the processors that are theirs now: those of others come and go."""
+"""Updates the cpusets of running containers as exclusive CPUs are assigned and released."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PERIOD_S = 1.0
 
 
 class CpuEnforcement:
-    """`pods`: those that are here, with the resources that they were given."""
+    """Reconciles cpusets. `pods` returns the node's pods with their allocated resources."""
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class CpuEnforcement:
         self._clock, self._runtime = clock, runtime
         self._pods, self._resources_of = pods, resources_of
         self._applied: dict[str, str] = {}
-        """By container id."""
+        """The applied CPU list by container ID."""
 
     async def run(self) -> None:
         while True:
@@ -48,7 +48,9 @@ class CpuEnforcement:
         if before.get(container_id) != wanted.cpus and isinstance(self._runtime, Resizable):
             try:
                 await self._runtime.resize(container_id, wanted)
-            except OSError as error:  # it may have ended; else the next round tries again
-                log.info("processors %s for container %s: %s", wanted.cpus, container_id, error)
+            except OSError as error:  # It may have exited. Otherwise the next round retries.
+                log.info(
+                    "failed to set CPUs %s for container %s: %s", wanted.cpus, container_id, error
+                )
                 return
         self._applied[container_id] = wanted.cpus

@@ -1,7 +1,7 @@
-"""Keeps which container has which processors: `DATA/cpus.json`, by pod and container.
+"""Tracks exclusive CPU assignments by pod and container, in `DATA/cpus.json`.
 
-Containers of guaranteed pods that request whole processors have them alone, without a quota. All
-others share what is left.
+Containers of Guaranteed pods with integer CPU requests get exclusive CPUs and no quota. All other
+containers share the remaining CPUs.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _PLACES = "/sys/devices/system/cpu"
 
 
 def topology(folder: str = _PLACES) -> Topology:
-    """Of the processors that this process may use. Raises OSError."""
+    """Read the topology of the CPUs that this process may use. Raises OSError."""
 
     def number(processor: int, name: str) -> int:
         path = os.path.join(folder, f"cpu{processor}", "topology", name)
@@ -38,19 +38,21 @@ def topology(folder: str = _PLACES) -> Topology:
 
 
 class CpuManager:
-    """`reserved`: how many processors nobody may have alone, unless the settings name them. The
-    policy `none` takes back what was given under `static`."""
+    """Assigns exclusive CPUs. The policy `none` releases the assignments of `static`.
+
+    `reserved` is the number of CPUs that are never assigned, unless the settings name them.
+    """
 
     def __init__(
         self, data_dir: str, places: Topology, settings: CpuSettings, reserved: int
     ) -> None:
-        """Raises ValueError if nothing is left for pods."""
+        """Raises ValueError if no CPU is left for pods."""
         self._folder, self._places, self._settings = data_dir, places, settings
         self._is_static = settings.policy == "static"
         named = allocation.parse(settings.reserved)
         self.reserved = named or allocation.take(places, places.keys(), reserved) or frozenset()
         if not self.reserved < places.keys():
-            raise ValueError(f"processors {allocation.write(places)}: none is left for pods")
+            raise ValueError(f"CPUs {allocation.write(places)}: none is left for pods")
         known = (records.read_json(data_dir, FILE) or {}) if self._is_static else {}
         self._given: dict[str, dict[str, frozenset[int]]] = {
             uid: {name: frozenset(each) for name, each in found.items()}
@@ -63,7 +65,7 @@ class CpuManager:
 
     @property
     def shared(self) -> frozenset[int]:
-        """What containers without processors of their own run on."""
+        """The CPUs for containers without exclusive ones."""
         kept = self.reserved if self._settings.has(STRICT) else frozenset()
         found = self._places.keys() - self._taken() - kept
         return frozenset(found) or self.reserved
@@ -74,14 +76,14 @@ class CpuManager:
         )
 
     def of(self, uid: str, name: str) -> frozenset[int]:
-        """What a container has for itself; empty for most."""
+        """Return a container's exclusive CPUs, if it has any."""
         return self._given.get(uid, {}).get(name, frozenset())
 
     def has_own(self, uid: str) -> bool:
         return bool(self._given.get(uid))
 
     def refusal(self, pod: Object) -> Refusal | None:
-        """Why a new pod cannot have the processors that it is to have; else it has them now."""
+        """Assign exclusive CPUs to a new pod, or return why that is impossible."""
         uid = pod["metadata"]["uid"]
         if uid in self._given or not self._is_static:
             return None
@@ -102,7 +104,7 @@ class CpuManager:
         return None
 
     def _misfit(self, count: int, more: int, free: frozenset[int]) -> Refusal | None:
-        """`more`: beside what the pod has already."""
+        """Check a request for `count` CPUs, of which `more` are not reused from the pod."""
         threads, has = allocation.threads_per_core(self._places), len(free)
         if self._settings.has(WHOLE_CORES):
             text = f"requested {count} cpus not multiple cpus per core = {threads}"
@@ -127,16 +129,18 @@ class CpuManager:
         write_json(os.path.join(self._folder, FILE), told)
 
     def given(self, uid: str, name: str, wanted: Resources) -> Resources:
-        """The container's resources, with the processors that it runs on."""
+        """Return a container's resources with its cpuset."""
         own = self.of(uid, name)
-        if own:  # a quota would only slow it down
+        if own:  # A quota would only throttle it.
             return replace(wanted, cpus=allocation.write(own), cpu_limit_milli=0)
         return replace(wanted, cpus=allocation.write(self.shared))
 
 
 def _wanting(pod: Object) -> list[tuple[Object, int]]:
-    """Containers that are to have processors alone, and how many. Steps of the pod's initialisation
-    come last: they take those of the others."""
+    """Return the containers that need exclusive CPUs, and how many.
+
+    Init containers come last because they reuse the CPUs of the other containers.
+    """
     if qos.class_of(pod["spec"]) != "Guaranteed" or pod["spec"].get("resources"):
         return []
     found = []

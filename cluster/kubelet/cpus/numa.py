@@ -1,4 +1,4 @@
-"""NUMA nodes of the machine: pods are aligned with them only where there is one, by itself."""
+"""Checks the host's NUMA nodes. Alignment is supported only trivially, with a single one."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ _NODES = "/sys/devices/system/node"
 
 
 def check(policy: str, folder: str = _NODES) -> None:
-    """Raises ValueError for a topologyManagerPolicy that would ask for more than there is."""
+    """Raise ValueError for a topologyManagerPolicy that this host cannot satisfy."""
     names = os.listdir(folder) if os.path.isdir(folder) else []
     count = sum(re.fullmatch(r"node\d+", name) is not None for name in names)
     if policy != "none" and count > 1:
-        text = f"processors and devices are not aligned, and this machine has {count} NUMA nodes"
+        text = f"CPUs and devices are not aligned, and this host has {count} NUMA nodes"
         raise ValueError(f'topologyManagerPolicy: only "none" is possible here: {text}')

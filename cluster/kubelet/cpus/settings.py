@@ -1,4 +1,4 @@
-"""What a node is told about processors for containers alone. Pure."""
+"""The settings of the CPU manager. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WHOLE_CORES, STRICT = "full-pcpus-only", "strict-cpu-reservation"
 
 @dataclass(frozen=True)
 class CpuSettings:
-    """`reserved`: processors that no container has for itself. Raises ValueError."""
+    """CPU manager settings. `reserved` lists CPUs that are never exclusive. Raises ValueError."""
 
     policy: str = "none"
     options: Mapping[str, Any] = field(default_factory=dict)
@@ -35,13 +35,13 @@ class CpuSettings:
 
 
 def reserved_count(*amounts: Mapping[str, str] | None) -> int:
-    """Processors that the reservations of the node take, as a whole number."""
+    """Return the node's reserved CPU, rounded up to whole CPUs."""
     milli = sum(quantity.milli((each or {}).get("cpu", "0")) for each in amounts)
     return math.ceil(milli / 1000)
 
 
 def check(settings: CpuSettings, reserved: int) -> None:
-    """Raises ValueError."""
+    """Raise ValueError if the static policy has no reserved CPUs."""
     if settings.policy == "static" and not settings.reserved and not reserved:
         text = "needs reservedSystemCPUs, or cpu in systemReserved or kubeReserved"
         raise ValueError(f"cpuManagerPolicy: static {text}")

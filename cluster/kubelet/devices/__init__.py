@@ -1,5 +1,5 @@
-"""Devices of the node, and which pods have them.
+"""The node's devices and their assignment to pods.
 
-Belongs here: drivers of dynamic resource allocation, device plugins, CDI specs, and what becomes
-of them for a container. Does not: which device a pod gets where the scheduler decides that.
+This package handles DRA drivers, device plugins and CDI specs, and applies them to containers. With
+DRA, the scheduler decides which devices a pod gets.
 """

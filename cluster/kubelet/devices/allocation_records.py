@@ -1,4 +1,4 @@
-"""Which pods have which devices of device plugins, on disk: it outlives the kubelet."""
+"""Stores device plugin allocations on disk, so that they survive a kubelet restart."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from cluster.kubelet.devices.allocations import Allocation, Given
 
 
 class AllocationRecords:
-    """`DATA/device_manager_state`."""
+    """The allocations in `DATA/device_manager_state`."""
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "device_manager_state")
         found = state_file.load(self._path, {"pods": {}, "resources": []})
         self.resources: list[str] = found["resources"]
-        """Those that plugins had here."""
+        """The resources that plugins have registered on this node."""
         self._pods: dict[str, dict[str, list[Allocation]]] = {
             uid: {name: [Allocation(**each) for each in listed] for name, listed in given.items()}
             for uid, given in found["pods"].items()
@@ -29,7 +29,7 @@ class AllocationRecords:
         return set(self._pods)
 
     def users(self, resource: str, devices: set[str]) -> set[str]:
-        """Uids of the pods that have any of them."""
+        """Return the UIDs of the pods that use any of these devices."""
         return {
             uid
             for uid, given in self._pods.items()

@@ -1,4 +1,4 @@
-"""Which devices of device plugins a container has, and which one it gets next. Pure."""
+"""Decides which device plugin devices each container gets. Pure."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Allocation:
-    """Devices of one resource that a container has, and what their plugin wants it to get."""
+    """A container's devices of one resource, and the settings that their plugin requires."""
 
     resource: str
     devices: Sequence[str]
     env: Mapping[str, str] = field(default_factory=dict)
     mounts: Sequence[Object] = ()
-    """As in CDI's containerEdits, and so the next."""
+    """Mounts and device nodes use the format of CDI's containerEdits."""
     nodes: Sequence[Object] = ()
     annotations: Mapping[str, str] = field(default_factory=dict)
     cdi_ids: Sequence[str] = ()
@@ -31,7 +31,7 @@ class Allocation:
 
 @dataclass(frozen=True)
 class Step:
-    """What a container wants of a resource. `reusable`: devices of init containers before it."""
+    """A container's request for one resource. `reusable` holds earlier init containers' devices."""
 
     container: str
     resource: str
@@ -40,11 +40,11 @@ class Step:
 
 
 Given = Mapping[str, Sequence[Allocation]]
-"""Of a pod, by container."""
+"""A pod's allocations by container name."""
 
 
 def amounts(pod: Object, container: Object) -> dict[str, int]:
-    """Of extended resources, but those that the scheduler has taken from a claim."""
+    """Return a container's extended resource amounts, except those that a claim provides."""
     claimed = {resource for resource, _ in claims.extended(pod, container)}
     limits = (container.get("resources") or {}).get("limits") or {}
     return {
@@ -55,9 +55,9 @@ def amounts(pod: Object, container: Object) -> dict[str, int]:
 
 
 def next_step(pod: Object, given: Given, known: Collection[str]) -> Step | None:
-    """What is to be allocated next, of the resources that are known; None once there is nothing.
+    """Return the next allocation to make among the `known` resources, or None if done.
 
-    Containers run after init containers, and get their devices; sidecars keep theirs.
+    Later containers reuse the devices of init containers, but not those of sidecars.
     """
     reusable: dict[str, set[str]] = defaultdict(set)
     spec = pod["spec"]
@@ -79,7 +79,7 @@ def next_step(pod: Object, given: Given, known: Collection[str]) -> Step | None:
 
 
 def candidates(step: Step, healthy: Collection[str], used: Collection[str]) -> list[str]:
-    """The devices that it can have. Raises ValueError if there are too few, as upstream says it."""
+    """Return the devices that a step can use. Raises upstream's ValueError if too few."""
     if not healthy:
         text = "no healthy devices present; cannot allocate unhealthy devices"
         raise ValueError(f"{text} {step.resource}")
@@ -94,12 +94,12 @@ def candidates(step: Step, healthy: Collection[str], used: Collection[str]) -> l
 
 
 def must_have(step: Step, found: Sequence[str]) -> list[str]:
-    """Those of `candidates` that are taken in any case."""
+    """Return the reusable candidates, which are always chosen."""
     return [device for device in found if device in step.reusable][: step.amount]
 
 
 def choose(step: Step, found: Sequence[str], preferred: Iterable[str]) -> list[str]:
-    """`preferred` by the plugin: those that are there come first."""
+    """Choose devices: reusable ones, then those that the plugin prefers, then the rest."""
     first = must_have(step, found)
     ordered = dict.fromkeys([*first, *(each for each in preferred if each in found), *found])
     return list(ordered)[: step.amount]

@@ -1,7 +1,7 @@
-"""CDI: what a device with a name like `vendor.com/gpu=0` means for a container. Pure.
+"""Resolves CDI device names such as `vendor.com/gpu=0` to container edits. Pure.
 
-https://github.com/cncf-tags/container-device-interface, version 1. Container runtimes read the
-specs themselves; this is for the runtime that has none.
+See https://github.com/cncf-tags/container-device-interface, version 1. Container runtimes read the
+specs themselves; this module is for the built-in process runtime.
 """
 
 from __future__ import annotations
@@ -17,23 +17,23 @@ _NOT_DONE = {
     "netDevices": "network devices",
     "intelRdt": "Intel RDT",
 }
-"""Fields of containerEdits that the process runtime leaves out."""
+"""The containerEdits fields that the process runtime ignores."""
 
 
 class UnknownDevices(Exception):
-    """No spec has them, or two of the same folder do."""
+    """A device is in no spec, or in two specs of the same directory."""
 
 
 @dataclass(frozen=True)
 class Found:
-    """The edits for a container, in their order, and what none of them can bring about here."""
+    """A container's edits in order, and the fields that are unsupported here."""
 
     edits: Sequence[Object]
     left_out: Sequence[str] = ()
 
 
 def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> Found:
-    """`specs`: of each folder, the last one counts most. Raises UnknownDevices."""
+    """Resolve device names. Specs of later directories take precedence. Raises UnknownDevices."""
     known: dict[str, tuple[Object, Object]] = {}
     for folder in specs:
         known |= _unambiguous(folder)
@@ -43,7 +43,7 @@ def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> Found:
     edits: list[Object] = []
     general: list[int] = []
     for spec, device in (known[name] for name in names):
-        if id(spec) not in general:  # what all of its devices have in common
+        if id(spec) not in general:  # The edits that all devices of a spec share.
             general.append(id(spec))
             edits.append(spec.get("containerEdits") or {})
         edits.append(device.get("containerEdits") or {})
@@ -51,7 +51,7 @@ def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> Found:
 
 
 def _unambiguous(specs: Iterable[Object]) -> dict[str, tuple[Object, Object]]:
-    """By full name, a device and the spec that it is in."""
+    """Map each unambiguous device name to its device and spec."""
     found: dict[str, tuple[Object, Object]] = {}
     twice = set()
     for spec in specs:
@@ -72,7 +72,7 @@ def _left_out(edits: Iterable[Object]) -> list[str]:
 def apply(
     spec: ContainerSpec, edits: Iterable[Object], on_machine: Callable[[str], str] = str
 ) -> ContainerSpec:
-    """The container with its devices. `on_machine`: where a path is that a driver names."""
+    """Apply edits to a container spec. `on_machine` maps a driver's path to the host."""
     env, mounts, groups = dict(spec.env), {m.target: m for m in spec.mounts}, list(spec.groups)
     hooks = list(spec.hooks)
     for each in edits:
@@ -86,13 +86,13 @@ def apply(
 
 
 def _hook(hook: Object, on_machine: Callable[[str], str]) -> Object:
-    """One that runs in the container has its program there."""
+    """Translate a hook's path, unless the hook runs inside the container."""
     is_inside = hook["hookName"] == "startContainer"
     return hook if is_inside else hook | {"path": on_machine(hook["path"])}
 
 
 def without(hooks: Iterable[Mapping[str, Any]], run: Collection[str]) -> list[str]:
-    """What a container lacks whose runtime runs these kinds of hooks."""
+    """Name the kinds of hooks that are needed but not among those that the runtime runs."""
     kinds = {str(hook["hookName"]) for hook in hooks}
     return [f"{kind} hooks" for kind in sorted(kinds - {*run})]
 

@@ -1,4 +1,4 @@
-"""Reads the CDI specs of the machine."""
+"""Reads the host's CDI specs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 def read(folders: Iterable[str]) -> list[list[Object]]:
-    """Anew each time: drivers write a spec just before the container that needs it."""
+    """Read all specs, without caching: drivers write one just before it is needed."""
     return [[spec for path in _files(folder) if (spec := _read(path))] for folder in folders]
 
 

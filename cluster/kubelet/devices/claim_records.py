@@ -1,4 +1,4 @@
-"""What drivers have prepared on this node, on disk: written before they are asked."""
+"""Stores the claims that drivers have prepared. Each is written before the driver is called."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.kubelet.devices.claims import Claim
 
 
 class ClaimRecords:
-    """`DATA/dra_manager_state`."""
+    """The prepared claims in `DATA/dra_manager_state`."""
 
     def __init__(self, data_dir: str) -> None:
         self._path = os.path.join(data_dir, "dra_manager_state")
@@ -32,7 +32,7 @@ class ClaimRecords:
         self._save()
 
     def release(self, claims: Iterable[Claim], pod_uid: str) -> None:
-        """The pod does not use them any more; one that nobody uses is forgotten."""
+        """Remove a pod from these claims, and drop the claims that no pod uses."""
         for claim in claims:
             left = claim.pods - {pod_uid}
             if left:

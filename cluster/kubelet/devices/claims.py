@@ -1,4 +1,4 @@
-"""Which ResourceClaims a pod uses, and which of their devices are for which container. Pure."""
+"""Determines a pod's ResourceClaims and which container gets which of their devices. Pure."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from cluster.machinery.meta import Object
 
 
 class DevicesNotReady(Exception):
-    """A pod has to wait for its devices; an event says so, and it is tried again."""
+    """A pod must wait for its devices. The error becomes an event and is retried."""
 
 
 @dataclass(frozen=True)
 class Wanted:
-    """A claim that a pod uses. One that was made for a pod must be its own."""
+    """A claim that a pod uses. A claim from a template must be owned by the pod."""
 
     name: str
     is_made_for_pod: bool
@@ -23,26 +23,26 @@ class Wanted:
 
 @dataclass(frozen=True)
 class Device:
-    """What a driver has prepared of a claim."""
+    """A device that a driver has prepared for a claim."""
 
     pool: str
     name: str
     requests: Sequence[str] = ()
-    """Of the claim, that it is for; empty: all."""
+    """The claim's requests that the device is for. Empty means all."""
     cdi_ids: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
 class Claim:
-    """One that drivers of this node have prepared, or may have."""
+    """A claim that this node's drivers have prepared, or may have."""
 
     namespace: str
     name: str
     uid: str
     drivers: Mapping[str, Sequence[Device]] = field(default_factory=dict)
-    """By name, with the devices that they have prepared."""
+    """The prepared devices by driver name."""
     pods: frozenset[str] = frozenset()
-    """Uids of those that use it here."""
+    """The UIDs of the pods on this node that use the claim."""
 
     @property
     def key(self) -> str:
@@ -62,14 +62,14 @@ class Claim:
 
 
 def of_pod(pod: Object) -> list[Wanted]:
-    """Raises DevicesNotReady for one that has not been made yet."""
+    """Return a pod's claims. Raises DevicesNotReady if one has not been created yet."""
     found, names = [], pod_claims.names(pod)
     for each in pod["spec"].get("resourceClaims") or ():
         name = names.get(each["name"])
         if name is None:
             full = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
             raise DevicesNotReady(f'pod "{full}": ResourceClaim not created yet')
-        if name:  # none: its template makes no claim for this pod
+        if name:  # An empty name means that the pod needs no claim.
             found.append(Wanted(name, not each.get("resourceClaimName")))
     if told := pod_claims.of_extended_resources(pod):
         found.append(Wanted(told["resourceClaimName"], is_made_for_pod=False))
@@ -77,7 +77,7 @@ def of_pod(pod: Object) -> list[Wanted]:
 
 
 def extended(pod: Object, container: Object) -> list[tuple[str, str]]:
-    """Those of the container: the resource, and the request of the claim."""
+    """Return (resource, claim request) for a container's DRA-backed extended resources."""
     return [
         (mapping["resourceName"], mapping["requestName"])
         for mapping in pod_claims.of_extended_resources(pod).get("requestMappings") or ()
@@ -86,7 +86,7 @@ def extended(pod: Object, container: Object) -> list[tuple[str, str]]:
 
 
 def checked(pod: Object, claim: Object, wanted: Wanted) -> Claim:
-    """What is to be prepared. Raises DevicesNotReady, unless it is allocated, and for this pod."""
+    """Return the claim to prepare. Raises DevicesNotReady unless allocated for this pod."""
     metadata, uid = claim["metadata"], pod["metadata"]["uid"]
     status = claim.get("status") or {}
     if wanted.is_made_for_pod and (meta.controller_of(claim) or {}).get("uid") != uid:
@@ -107,7 +107,7 @@ def checked(pod: Object, claim: Object, wanted: Wanted) -> Claim:
 
 
 def requests_of(pod: Object, container: Object) -> list[tuple[str, str, str]]:
-    """What the container names: (name in the pod, name of the claim, request or "" for all)."""
+    """Return a container's claim references: (name in the pod, claim, request or "")."""
     names = pod_claims.names(pod)
     return [
         (used["name"], names[used["name"]], used.get("request") or "")
@@ -117,7 +117,7 @@ def requests_of(pod: Object, container: Object) -> list[tuple[str, str, str]]:
 
 
 def used_by_container(pod: Object, container: Object) -> list[tuple[str, str]]:
-    """All that it uses: (name of the claim, request or "" for all)."""
+    """Return (claim, request or "" for all) for everything that a container uses."""
     found = [(claim, request) for _, claim, request in requests_of(pod, container)]
     for _, request in extended(pod, container):
         found.append((pod_claims.of_extended_resources(pod)["resourceClaimName"], request))
@@ -125,7 +125,7 @@ def used_by_container(pod: Object, container: Object) -> list[tuple[str, str]]:
 
 
 def is_for(device: Device, request: str) -> bool:
-    """Of a request with alternatives, REQUEST/ALTERNATIVE, the first part counts."""
+    """Whether a device serves a request. In REQUEST/ALTERNATIVE, only REQUEST is compared."""
     if not request or not device.requests:
         return True
     return request.partition("/")[0] in {each.partition("/")[0] for each in device.requests}

@@ -1,4 +1,4 @@
-"""Calls to a device plugin (v1beta1). Imported only where there is one: gRPC."""
+"""The client for a device plugin (v1beta1). It loads gRPC, so import it only when needed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _TIMEOUT_S = 30.0
 
 
 class DevicePlugin(Channel):
-    """`resource`: of its devices. What fails raises CallFailed."""
+    """A plugin that provides `resource`. Failed calls raise CallFailed."""
 
     def __init__(self, socket: str, resource: str) -> None:
         super().__init__(socket)
@@ -31,7 +31,7 @@ class DevicePlugin(Channel):
         return await self.ask(f"{_SERVICE}/{method}", request, kind, _TIMEOUT_S)
 
     async def devices(self) -> AsyncIterator[dict[str, bool]]:
-        """All that it has, whenever that changes: whether each is healthy."""
+        """Yield the health of all devices whenever it changes."""
         path = f"{_SERVICE}/ListAndWatch"
         async for answer in self.follow(path, pb.Empty(), pb.ListAndWatchResponse):
             yield {device.ID: device.health == "Healthy" for device in answer.devices}
@@ -39,7 +39,7 @@ class DevicePlugin(Channel):
     async def prefer(
         self, available: Sequence[str], needed: Sequence[str], amount: int
     ) -> list[str]:
-        """Which of the available ones it would take, beside those that are needed."""
+        """Return the plugin's preferred devices among the available ones, given those needed."""
         if not self._options.get_preferred_allocation_available:
             return []
         wanted = pb.ContainerPreferredAllocationRequest(
@@ -52,7 +52,7 @@ class DevicePlugin(Channel):
     async def allocate(
         self, devices: Sequence[str], on_machine: Callable[[str], str]
     ) -> Allocation:
-        """`on_machine`: where a path is that the plugin names."""
+        """Allocate devices. `on_machine` maps the plugin's paths to the host."""
         wanted = pb.ContainerAllocateRequest(devices_ids=devices)
         answer = await self._call("Allocate", pb.AllocateRequest(container_requests=[wanted]))
         given = next(iter(answer.container_responses), pb.ContainerAllocateResponse())
@@ -81,7 +81,7 @@ class DevicePlugin(Channel):
         )
 
     async def before_start(self, devices: Sequence[str]) -> None:
-        """Each time that a container starts which has them."""
+        """Call PreStartContainer if the plugin requires it. Runs before every container start."""
         if self._options.pre_start_required:
             request = pb.PreStartContainerRequest(devices_ids=devices)
             await self._call("PreStartContainer", request)

@@ -1,4 +1,4 @@
-"""Device plugins of this node: their devices are extended resources, which pods are given."""
+"""Manages the node's device plugins, and allocates their devices as extended resources."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ VERSION = "v1beta1"
 
 
 class DevicePlugins:
-    """Also a `PluginHandler`: some register as drivers do."""
+    """The device manager. It is also a `PluginHandler`, for plugins that use the registry."""
 
     def __init__(
         self, seams: Seams, data_dir: str, paths: NodePaths, wake: Callable[[str], None]
     ) -> None:
-        """`wake(uid)`: something is new of the pod's devices."""
+        """`wake(uid)` is called when the state of a pod's devices changes."""
         self._clock, self._wake, self._paths = seams.clock, wake, paths
         self._folder = os.path.join(data_dir, "device-plugins")
         self._records = AllocationRecords(data_dir)
@@ -120,16 +120,16 @@ class DevicePlugins:
             async for devices in plugin.devices():
                 self._tell(resource, self.inventory.update(resource, devices))
         except CallFailed as error:
-            log.warning("device plugin of %s: %s", resource, error)
+            log.warning("lost the device plugin for %s: %s", resource, error)
         self._left(resource)
 
     def _tell(self, resource: str, devices: set[str]) -> None:
-        """Their health is new."""
+        """Wake the pods whose devices changed health."""
         for uid in self._records.users(resource, devices):
             self._wake(uid)
 
     def amounts(self) -> tuple[dict[str, str], dict[str, str]]:
-        """What the node has of their resources, and what it has to give."""
+        """Return the node's capacity and allocatable amounts of these resources."""
         return self.inventory.capacity(self._clock.now()), self.inventory.allocatable()
 
     # -- pods ----------------------------------------------------------------------------------
@@ -141,11 +141,11 @@ class DevicePlugins:
         return self._records.of_pod(uid).get(container, ())
 
     def drop(self, uid: str) -> None:
-        """The pod does not use its devices any more."""
+        """Release a pod's devices."""
         self._records.drop(uid)
 
     async def allot(self, pod: Object) -> None:
-        """Give a pod what it has not got yet, for good. Raises DevicesNotReady."""
+        """Allocate and persist the devices that a pod still lacks. Raises DevicesNotReady."""
         if self._next_step(pod) is None:
             return
         async with self._allotting:
@@ -154,7 +154,7 @@ class DevicePlugins:
                 self._records.add(pod["metadata"]["uid"], step.container, allocation)
 
     def _next_step(self, pod: Object) -> Step | None:
-        """Extended resources that no plugin has had here are not ours to give."""
+        """Return the next allocation, ignoring resources that no plugin has registered."""
         given = self._records.of_pod(pod["metadata"]["uid"])
         return allocations.next_step(pod, given, self.inventory.resources)
 
@@ -164,7 +164,7 @@ class DevicePlugins:
         try:
             healthy = self.inventory.healthy(step.resource)
             found = allocations.candidates(step, healthy, self._records.used(step.resource))
-            plugin = self._plugins[step.resource]  # whose devices are healthy
+            plugin = self._plugins[step.resource]  # It exists, since its devices are healthy.
             needed = allocations.must_have(step, found)
             preferred = await plugin.prefer(found, needed, step.amount)
             chosen = allocations.choose(step, found, preferred)
@@ -173,8 +173,8 @@ class DevicePlugins:
             raise DevicesNotReady(str(error)) from error
 
     async def before_start(self, pod: Object, container: Object) -> Sequence[Allocation]:
-        """What the container is to get, each time that it starts. Raises DevicesNotReady."""
-        await self.allot(pod)  # pods that are not admitted, as static ones, have nothing yet
+        """Return a container's allocations before each start. Raises DevicesNotReady."""
+        await self.allot(pod)  # Static pods skip admission and have no devices yet.
         given = self.given(pod["metadata"]["uid"], container["name"])
         for each in given:
             if (plugin := self._plugins.get(each.resource)) is not None:
@@ -182,7 +182,7 @@ class DevicePlugins:
         return given
 
     def status(self, uid: str, container: str) -> list[Object]:
-        """Entries of the container's allocatedResourcesStatus."""
+        """Return the entries of a container's allocatedResourcesStatus."""
         return [
             {"name": each.resource, "resources": [self._health(each, d) for d in each.devices]}
             for each in self.given(uid, container)

@@ -1,4 +1,4 @@
-"""Calls to a driver of dynamic resource allocation. Imported only where there is one: gRPC."""
+"""The client for a DRA driver. It loads gRPC, so import it only when needed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _HEALTH = "/v1alpha1.DRAResourceHealth/NodeWatchResources"
 
 
 class DraDriver(Channel):
-    """`version`: of the service DRAPlugin that it has, v1 or v1beta1."""
+    """A DRA driver. `version` is that of its DRAPlugin service: v1 or v1beta1."""
 
     def __init__(self, socket: str, name: str, version: str) -> None:
         super().__init__(socket)
@@ -23,7 +23,7 @@ class DraDriver(Channel):
         self.is_connected = False
 
     async def prepare(self, claims: Iterable[Claim]) -> Mapping[str, list[Device]]:
-        """The devices of each claim, by its uid. Raises DevicesNotReady."""
+        """Prepare claims and return their devices by claim UID. Raises DevicesNotReady."""
         found = await self._call("NodePrepareResources", claims)
         return {
             uid: [
@@ -34,7 +34,7 @@ class DraDriver(Channel):
         }
 
     async def unprepare(self, claims: Iterable[Claim]) -> None:
-        """Raises DevicesNotReady."""
+        """Unprepare claims. Raises DevicesNotReady."""
         await self._call("NodeUnprepareResources", claims)
 
     async def _call(self, method: str, claims: Iterable[Claim]) -> Mapping[str, Any]:
@@ -54,7 +54,7 @@ class DraDriver(Channel):
         return {uid: answer.claims[uid] for uid in names}
 
     async def health(self) -> AsyncIterator[list[Any]]:
-        """What it says of its devices, whenever it does. Raises CallFailed."""
+        """Yield the driver's device health reports. Raises CallFailed."""
         request = pb.NodeWatchResourcesRequest()
         async for answer in self.follow(_HEALTH, request, pb.NodeWatchResourcesResponse):
             yield list(answer.devices)

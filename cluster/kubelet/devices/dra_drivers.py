@@ -1,6 +1,6 @@
-"""The drivers of dynamic resource allocation that have registered with this node.
+"""The DRA drivers that have registered with this node.
 
-A driver may have several instances while one replaces another: the newest that listens is asked.
+During an upgrade a driver may have several instances. The newest connected one is used.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 VERSIONS = {"v1.DRAPlugin": "v1", "v1beta1.DRAPlugin": "v1beta1"}
-"""By the service that a driver has, its version."""
+"""The API version of each supported service."""
 _HEALTH_RETRY_S = 5.0
 
 
 class DraDrivers:
-    """A `PluginHandler`."""
+    """The `PluginHandler` for DRA drivers."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class DraDrivers:
         on_change: Callable[[], None],
         on_health: Callable[[str, Sequence[Any] | None], None],
     ) -> None:
-        """`on_health(driver, devices)`: what it tells, None when it tells nothing any more."""
+        """`on_health(driver, devices)` receives health reports, or None when they stop."""
         self._clock, self._slices = seams.clock, slices
         self._on_change, self._on_health = on_change, on_health
         self._by_socket: dict[Socket, DraDriver] = {}
@@ -51,7 +51,7 @@ class DraDrivers:
             await driver.close()
 
     def get(self, name: str) -> DraDriver:
-        """Raises DevicesNotReady."""
+        """Return a driver by name. Raises DevicesNotReady."""
         found = [driver for driver in reversed(self._by_socket.values()) if driver.name == name]
         if not found:
             raise DevicesNotReady(f"DRA driver {name} is not registered")
@@ -89,7 +89,7 @@ class DraDrivers:
             self._slices.driver_left(name)
 
     async def _watch_health(self, driver: DraDriver) -> None:
-        """Not every driver tells; one that does not is asked again now and then."""
+        """Stream a driver's device health, and retry periodically if it does not support that."""
         while True:
             async for devices in _until_it_fails(driver):
                 self._on_health(driver.name, devices)
@@ -104,4 +104,4 @@ async def _until_it_fails(driver: DraDriver) -> AsyncIterator[Sequence[Any]]:
         async for devices in driver.health():
             yield devices
     except CallFailed as error:
-        log.debug("device driver %s tells no health: %s", driver.name, error)
+        log.debug("device driver %s does not report health: %s", driver.name, error)

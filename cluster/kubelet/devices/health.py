@@ -1,4 +1,4 @@
-"""What drivers say of the health of devices, and what a pod's status tells of it. Pure."""
+"""Tracks the device health that drivers report, and builds the pod status for it. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.kubelet.devices.claims import Claim, Device
 from cluster.machinery.meta import Object
 
 Key = tuple[str, str, str]
-"""The driver, the pool and the name of a device."""
+"""(driver, pool, device name)"""
 
 MESSAGE_CHARS_MAX = 1024
 _VALID_S = 30.0
@@ -23,17 +23,17 @@ class Health:
     state: str = "Unknown"
     message: str = ""
     until_s: float = 0.0
-    """When it is unknown again, unless the driver repeats it."""
+    """When the health reverts to unknown, unless the driver reports it again."""
 
 
 class DeviceHealth:
-    """All times are those of one clock."""
+    """The health of devices. All times must come from the same clock."""
 
     def __init__(self) -> None:
         self._known: dict[Key, Health] = {}
 
     def update(self, driver: str, told: Iterable[Any], now_s: float) -> set[Key]:
-        """`told`: DeviceHealth messages. Returns the devices of which something is new."""
+        """Apply DeviceHealth messages and return the devices whose health changed."""
         changed = set()
         for each in told:
             key = driver, each.device.pool_name, each.device.device_name
@@ -45,7 +45,7 @@ class DeviceHealth:
         return changed
 
     def forget(self, driver: str) -> set[Key]:
-        """It does not tell any more. Returns its devices."""
+        """Drop the reports of a driver that stopped reporting, and return its devices."""
         gone = {key for key in self._known if key[0] == driver}
         for key in gone:
             del self._known[key]
@@ -66,7 +66,7 @@ def _health(told: Any, now_s: float) -> Health:
 
 
 def pods_with(changed: set[Key], known: Iterable[Claim]) -> set[str]:
-    """Uids of the pods that have any of these devices."""
+    """Return the UIDs of the pods that use any of these devices."""
     return {
         uid
         for claim in known
@@ -77,7 +77,7 @@ def pods_with(changed: set[Key], known: Iterable[Claim]) -> set[str]:
 
 
 def status(name: str, claim: Claim, request: str, health: DeviceHealth, now_s: float) -> Object:
-    """An entry of a container's allocatedResourcesStatus. `name`: of the claim in the pod."""
+    """Build an allocatedResourcesStatus entry. `name` is the claim's name in the pod."""
     told: dict[str, Object] = {}
     for driver, devices in claim.drivers.items():
         for device in devices:

@@ -1,4 +1,4 @@
-"""The devices of device plugins, and how many the node has to give. Pure."""
+"""Tracks the devices of device plugins, and the node's resulting capacity. Pure."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 GRACE_S = 300.0
-"""After which a plugin that left has no devices any more."""
+"""How long a disconnected plugin's devices still count as capacity."""
 
 
 @dataclass
 class Devices:
-    """Of one resource: whether each is healthy."""
+    """The health of each device of one resource."""
 
     healthy: dict[str, bool] = field(default_factory=dict)
     left_at_s: float | None = None
-    """When their plugin left; they cannot be used since."""
+    """When the plugin disconnected, which made its devices unusable."""
 
 
 class Inventory:
-    """`known`: resources that plugins have had here before; there is none of them yet."""
+    """The devices by resource. Previously `known` resources start with no devices."""
 
     def __init__(self, known: Iterable[str] = ()) -> None:
         self._by_resource = {name: Devices() for name in known}
@@ -29,13 +29,13 @@ class Inventory:
         return list(self._by_resource)
 
     def update(self, resource: str, told: Mapping[str, bool]) -> set[str]:
-        """What its plugin says now. Returns the devices whose health is new."""
+        """Apply a plugin's report and return the devices whose health changed."""
         old = self._by_resource.get(resource, Devices()).healthy
         self._by_resource[resource] = Devices(dict(told))
         return {device for device, healthy in told.items() if old.get(device) != healthy}
 
     def plugin_left(self, resource: str, now_s: float) -> set[str]:
-        """Returns the devices that cannot be used any more."""
+        """Mark a disconnected plugin's devices unhealthy, and return those that were healthy."""
         found = self._by_resource.setdefault(resource, Devices())
         gone = {device for device, healthy in found.healthy.items() if healthy}
         found.healthy = dict.fromkeys(found.healthy, False)
@@ -50,7 +50,7 @@ class Inventory:
         return {resource: self.healthy(resource) for resource in self._by_resource}
 
     def is_healthy(self, resource: str, device: str) -> bool:
-        """One that nobody tells of may be as it was."""
+        """Whether a device is healthy. An unknown device is assumed to be."""
         return self._by_resource.get(resource, Devices()).healthy.get(device, True)
 
     def capacity(self, now_s: float) -> dict[str, str]:

@@ -1,7 +1,7 @@
-"""A socket of the kubelet for programs on its node: plugins, and what watches devices.
+"""A gRPC socket of the kubelet, for device plugins and monitoring agents on its node.
 
-It is there always, and new after each start of the kubelet: that tells device plugins to register
-again. gRPC is loaded when the first one connects, as it costs each node some twenty megabytes.
+The socket is recreated whenever the kubelet starts, which signals device plugins to register again.
+gRPC is loaded on the first connection, because it adds about 20 MB to each node.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from cluster.csi.sockets import Place
 from cluster.streaming.link import Link, relay
 
 Methods = Mapping[str, tuple[Any, Callable[[Any], Awaitable[Any]]]]
-"""By name: the request's kind, and what answers it. It raises ValueError for what it refuses."""
+"""The request type and the handler of each method. A handler rejects with ValueError."""
 
 
 class KubeletSocket:
-    """`FOLDER/kubelet.sock`."""
+    """Serves `FOLDER/kubelet.sock`."""
 
     def __init__(
         self, clock: Clock, folder: str, behind: str, service: str, methods: Methods
     ) -> None:
-        """`behind`: a path for the server itself, which nobody else has to see."""
+        """`behind` is the private socket path of the actual gRPC server."""
         self._folder, self._behind = folder, behind
         self._service, self._methods = service, methods
         self._server: asyncio.Server | None = None
@@ -72,7 +72,7 @@ class KubeletSocket:
 
 
 def _remove_sockets(folder: str) -> None:
-    """Of plugins too, as upstream has it: they make theirs anew when they see ours."""
+    """Remove all sockets, as upstream does. Plugins recreate theirs when ours appears."""
     for name in os.listdir(folder):
         path = os.path.join(folder, name)
         if os.path.exists(path) and stat.S_ISSOCK(os.stat(path).st_mode):
@@ -87,7 +87,7 @@ async def _serve(socket: str, service: str, methods: Methods) -> Any:
             try:
                 return await answer(request)
             except ValueError as error:
-                await context.abort(grpc.StatusCode.UNKNOWN, str(error))  # as Go's errors are
+                await context.abort(grpc.StatusCode.UNKNOWN, str(error))  # As for a Go error.
 
         return grpc.unary_unary_rpc_method_handler(
             handle,

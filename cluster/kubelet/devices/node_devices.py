@@ -1,4 +1,4 @@
-"""The devices of a node, as its pods need them."""
+"""A facade over a node's DRA drivers and device plugins, for its pods."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ class NodeDevices:
         cdi_folders: Sequence[str],
         cpus: CpuManager | None = None,
     ) -> None:
-        """`on_change`: what a pod waits for may be there now. `wake(uid)`: its status is new.
-        `pods`: those that are here."""
+        """`on_change` is called when a waiting pod may be able to proceed.
+
+        `wake(uid)` is called when a pod's status changes. `pods` returns the node's pods.
+        """
         self._clock, self._cdi_folders = seams.clock, cdi_folders
         self._on_change, self._wake = on_change, wake
         self._paths = NodePaths(data_dir)
@@ -53,7 +55,7 @@ class NodeDevices:
 
     @property
     def handlers(self) -> Mapping[str, PluginHandler]:
-        """Of plugins that register, by type."""
+        """The plugin registration handlers by type."""
         return {"DRAPlugin": self._drivers, "DevicePlugin": self._plugins}
 
     def start(self) -> None:
@@ -68,15 +70,15 @@ class NodeDevices:
         await self._slices.stop()
 
     def uids(self) -> set[str]:
-        """The pods that have devices here, or may have."""
+        """Return the UIDs of the pods that have devices on this node, or may have."""
         return self._records.pods() | self._plugins.uids()
 
     def amounts(self) -> tuple[dict[str, str], dict[str, str]]:
-        """The node's capacity of extended resources that device plugins have, and allocatable."""
+        """Return the capacity and allocatable amounts of device plugin resources."""
         return self._plugins.amounts()
 
     async def refusal(self, pod: Object) -> tuple[str, str] | None:
-        """Why a new pod cannot have what it wants of device plugins; else it has it now."""
+        """Allocate a new pod's device plugin resources, or return why that failed."""
         try:
             await self._plugins.allot(pod)
         except DevicesNotReady as error:
@@ -85,28 +87,28 @@ class NodeDevices:
         return None
 
     def take_back(self, uid: str) -> None:
-        """The pod does not run here after all."""
+        """Release the devices of a pod that was rejected after all."""
         self._plugins.drop(uid)
 
     async def prepare(self, pod: Object) -> None:
-        """Before its containers start. Raises DevicesNotReady."""
+        """Prepare a pod's claims before its containers start. Raises DevicesNotReady."""
         await self._claims.prepare(pod)
 
     async def release(self, uid: str) -> None:
-        """After its containers have ended. Raises DevicesNotReady."""
+        """Release a pod's devices after its containers have stopped. Raises DevicesNotReady."""
         was_held = await self._claims.release(uid)
         self._plugins.drop(uid)
         if was_held:
             self._on_change()
 
     async def give(self, pod: Object, container: Object, spec: ContainerSpec) -> ContainerSpec:
-        """The container with its devices. Raises DevicesNotReady."""
+        """Return a container's spec with its devices added. Raises DevicesNotReady."""
         spec = replace(spec, cdi_devices=self._claims.cdi_ids(pod, container))
         for each in await self._plugins.before_start(pod, container):
             edit = {"mounts": each.mounts, "deviceNodes": each.nodes}
             spec = replace(
                 cdi.apply(spec, [edit]),
-                env={**each.env, **spec.env},  # the pod's own words count more
+                env={**each.env, **spec.env},  # The pod's own variables take precedence.
                 annotations={**spec.annotations, **each.annotations},
                 cdi_devices=[*spec.cdi_devices, *each.cdi_ids],
             )
@@ -122,10 +124,9 @@ class NodeDevices:
     def apply(
         self, spec: ContainerSpec, hooks: Collection[str]
     ) -> tuple[ContainerSpec, Sequence[str]]:
-        """For a runtime that does not know CDI; and what the container has to do without.
-        `hooks`: the kinds that it runs.
+        """Apply CDI edits for a runtime without CDI support. Raises DevicesNotReady.
 
-        Raises DevicesNotReady.
+        `hooks` names the kinds of hooks that the runtime runs. Also returns what was left out.
         """
         if not spec.cdi_devices:
             return spec, ()
@@ -140,7 +141,7 @@ class NodeDevices:
         return replace(spec, cdi_devices=(), hooks=run), left_out
 
     def statuses(self, pod: Object) -> dict[str, list[Object]]:
-        """What the status of each container tells of its devices."""
+        """Return the device status entries of each container."""
         if pod["metadata"]["uid"] not in self.uids():
             return {}
         found = {

@@ -1,4 +1,4 @@
-"""The devices of one pod, and what its events say of them."""
+"""Releases one pod's devices, and records events about them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class PodDevices:
         self._tries = 0
 
     async def release(self) -> float | None:
-        """Once its containers have ended. Returns None, or in how many seconds to try again."""
+        """Release the devices once the containers have stopped. Return a retry delay or None."""
         try:
             await self._devices.release(self._uid)
         except DevicesNotReady as error:

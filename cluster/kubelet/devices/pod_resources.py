@@ -1,4 +1,4 @@
-"""Tells monitoring programs, such as NVIDIA's, which pods have which devices (podresources v1)."""
+"""The PodResources API (v1), through which monitoring agents map devices to pods."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from cluster.kubelet.devices.kubelet_socket import KubeletSocket
 from cluster.machinery.meta import Object
 
 Devices = Callable[[Object, Object], tuple[Mapping[str, Sequence[str]], Sequence[Claim]]]
-"""Of a pod and a container of it: devices by resource, and claims."""
+"""Returns a container's devices by resource, and its claims."""
 
 
 class PodResources:
-    """`pod-resources/kubelet.sock`. `healthy()`: the devices of device plugins by resource."""
+    """Serves `pod-resources/kubelet.sock`. `healthy()` returns healthy devices by resource."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class PodResources:
 
 
 def _devices(found: Mapping[str, Sequence[str]]) -> list[Any]:
-    """One entry for each device, as upstream."""
+    """Build one entry per device, as upstream does."""
     return [
         pb.ContainerDevices(resource_name=resource, device_ids=[device])
         for resource, devices in found.items()

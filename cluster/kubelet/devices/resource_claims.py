@@ -1,4 +1,4 @@
-"""Has drivers prepare the claims of pods before their containers start, and undo it afterwards."""
+"""Calls drivers to prepare a pod's claims before it starts, and to unprepare them afterwards."""
 
 from __future__ import annotations
 
@@ -24,20 +24,21 @@ class ResourceClaims:
     def __init__(self, client: Client, drivers: DraDrivers, records: ClaimRecords) -> None:
         self._client, self._drivers, self._records = client, drivers, records
         self._prepared: set[str] = set()
-        """Uids of claims that drivers have prepared since this kubelet runs: a reboot may lie
-        before it, and drivers are asked once more."""
+        """The UIDs of claims prepared since this kubelet started. Older claims are prepared again,
+        because the host may have rebooted.
+        """
         self._pods: set[str] = set()
-        """Those whose claims are all prepared."""
+        """The UIDs of pods whose claims are all prepared."""
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def prepare(self, pod: Object) -> None:
-        """Safe to repeat. Raises DevicesNotReady."""
+        """Prepare a pod's claims. Idempotent. Raises DevicesNotReady."""
         uid, wanted = pod["metadata"]["uid"], claims.of_pod(pod)
         if not wanted or uid in self._pods:
             return
         found = [await self._read(pod, each) for each in wanted]
         for name in {driver for claim in found for driver in claim.drivers}:
-            self._drivers.get(name)  # before anything is noted: what never began needs no end
+            self._drivers.get(name)  # Check before recording, so that no cleanup is needed.
         async with self._locked(claim.key for claim in found):
             await self._prepare(uid, found)
         self._pods.add(uid)
@@ -75,9 +76,9 @@ class ResourceClaims:
         return replace(known, pods=known.pods | {pod_uid})
 
     async def release(self, pod_uid: str) -> bool:
-        """The pod's containers have ended. Safe to repeat. Raises DevicesNotReady.
+        """Unprepare the claims that only this pod uses. Idempotent. Raises DevicesNotReady.
 
-        Returns whether there was anything, for which others may wait.
+        Returns whether the pod had any claims, which other pods may be waiting for.
         """
         self._pods.discard(pod_uid)
         keys = [claim.key for claim in claims.used_by(pod_uid, self._records.all())]
@@ -94,7 +95,7 @@ class ResourceClaims:
 
     @contextlib.asynccontextmanager
     async def _locked(self, keys: Iterable[str]) -> AsyncIterator[None]:
-        """In order, so that pods with several claims in common do not wait for each other."""
+        """Lock claims in sorted order, so that pods that share claims cannot deadlock."""
         async with contextlib.AsyncExitStack() as stack:
             for key in sorted(set(keys)):
                 lock = self._locks.setdefault(key, asyncio.Lock())
@@ -102,7 +103,7 @@ class ResourceClaims:
             yield
 
     def of_container(self, pod: Object, container: Object) -> list[tuple[Claim, str]]:
-        """What it uses of a pod that is prepared; the request is "" for all."""
+        """Return the claims and requests ("" for all) that a prepared pod's container uses."""
         namespace, known = pod["metadata"].get("namespace", "default"), self._records.get
         used = claims.used_by_container(pod, container)
         return [(c, request) for name, request in used if (c := known(f"{namespace}/{name}"))]

@@ -1,4 +1,4 @@
-"""Removes the ResourceSlices of drivers that do not come back, so that no pod waits for them."""
+"""Deletes the ResourceSlices of drivers that do not return, so that no pod waits for them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 SLICES = "resourceslices.resource.k8s.io"
 _GRACE_S = 30.0
-"""In which a driver can be replaced by its next version."""
+"""The time that a driver has to come back, for example during an upgrade."""
 _RETRY_S, _RETRY_MAX_S = 1.0, 300.0
 
 
@@ -27,14 +27,14 @@ class SliceRemoval:
         self._leaving: dict[str, asyncio.Task[None]] = {}
 
     def start(self) -> None:
-        """No driver has registered yet: what is left of earlier ones goes."""
+        """Delete the leftover slices of earlier drivers, since none has registered yet."""
         self._tasks.run("resource slices", self._remove())
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
     def driver_left(self, driver: str) -> None:
-        """It cannot be reached. Called again, the first time counts."""
+        """Schedule the deletion of an unreachable driver's slices. Repeated calls do nothing."""
         if driver not in self._leaving:
             work = self._remove_later(driver)
             self._leaving[driver] = self._tasks.run("resource slices", work, driver)
@@ -56,10 +56,10 @@ class SliceRemoval:
             try:
                 await self._client.delete_collection(SLICES, field_selector=selector)
                 return
-            except ClientError:  # no server yet: at once when there is one, before drivers come
+            except ClientError:  # No API server yet. Retry quickly, before drivers register.
                 wait_s = _RETRY_S
                 backoff.reset()
             except ApiError as error:
-                log.warning("resource slices of this node are not removed yet: %s", error)
+                log.warning("failed to delete this node's ResourceSlices, will retry: %s", error)
                 wait_s = backoff.next_s()
             await self._clock.sleep(wait_s)

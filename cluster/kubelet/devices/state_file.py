@@ -1,4 +1,4 @@
-"""A file of the node's folder that outlives the kubelet: whole in its old or in its new form."""
+"""Reads a JSON state file in the node's directory, which is always replaced atomically."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 
 def load(path: str, otherwise: Any) -> Any:
-    """Raises ValueError for a file that was broken from outside."""
+    """Read a file, or return `otherwise` if it is missing. Raises ValueError if corrupt."""
     try:
         with open(path, encoding="utf-8") as file:
             return json.load(file)

@@ -1,5 +1,5 @@
-"""Evicts pods when memory, disk or process ids run out, and reports the node's pressure.
+"""Evicts pods when memory, disk or PIDs run low, and reports node pressure.
 
-`thresholds`, `pressure`, `ranking` and `local_storage` are pure; `disk` measures folders and
-`manager` brings them together. The rules are those of upstream's pkg/kubelet/eviction.
+`thresholds`, `pressure`, `ranking` and `local_storage` are pure. `disk` measures directories, and
+`manager` combines them. The rules are those of upstream's pkg/kubelet/eviction.
 """

@@ -1,4 +1,4 @@
-"""How much of the disk folders take: blocks and inodes, without what is mounted in them."""
+"""Measures the blocks and inodes that a directory uses, excluding mounts inside it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 _BLOCK_BYTES = 512
 _ENTRIES_MAX = 200_000
-"""Measure this many entries of a folder at most."""
+"""The maximum number of entries to measure per directory."""
 
 
 @dataclass(frozen=True)
@@ -20,7 +20,7 @@ class Taken:
 
 
 def of_folder(path: str) -> Taken:
-    """Nothing for a folder that is not there. A file with several names counts once."""
+    """Measure a directory, or return zeros if it is missing. Hard links count once."""
     size = inodes = 0
     seen: set[int] = set()
     try:
@@ -31,7 +31,7 @@ def of_folder(path: str) -> Taken:
     while waiting and inodes < _ENTRIES_MAX:
         try:
             entries = list(os.scandir(waiting.pop()))
-        except OSError:  # it has gone meanwhile, or is nobody's business
+        except OSError:  # It was removed or is not accessible.
             continue
         for entry in entries:
             try:

@@ -1,4 +1,4 @@
-"""Pods that use more of the node's disk than they said: emptyDirs, containers, all of it. Pure."""
+"""Checks the ephemeral storage limits of emptyDirs, containers and whole pods. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _NAME = "ephemeral-storage"
 
 @dataclass(frozen=True)
 class DiskUsage:
-    """Bytes: `volumes` are the emptyDirs by name, `containers` the writable layer and the logs."""
+    """Bytes used by each emptyDir (`volumes`) and each container's writable layer and logs."""
 
     volumes: Mapping[str, int]
     containers: Mapping[str, int]
@@ -25,7 +25,7 @@ class DiskUsage:
 
 
 def violation(pod: Object, used: DiskUsage) -> tuple[str, str]:
-    """Why the pod is to be evicted: upstream's signal and a text, both "" if it is not."""
+    """Return upstream's signal and message if the pod exceeds a limit, or else ("", "")."""
     checks = {"emptydirfs": _volume, "ephemeralpodfs": _pod, "ephemeralcontainerfs": _container}
     found = ((f"{name}.limit", check(pod, used)) for name, check in checks.items())
     return next((each for each in found if each[1]), ("", ""))
@@ -45,7 +45,7 @@ def _limit(container: Object) -> int:
 
 
 def _pod(pod: Object, used: DiskUsage) -> str:
-    """The limit of a pod is that of all its containers, where each has one."""
+    """Check the pod's limit, which is the sum of its containers' if all have one."""
     limits = [_limit(container) for container in pod["spec"].get("containers") or ()]
     total = sum(limits)
     total += admission.amounts(pod["spec"].get("overhead") or {}).get(_NAME, 0) if total else 0
@@ -56,7 +56,7 @@ def _pod(pod: Object, used: DiskUsage) -> str:
 
 
 def binary(amount: int) -> str:
-    """Bytes as people write them: 1048576 is 1Mi."""
+    """Format bytes with a binary suffix: 1048576 is 1Mi."""
     for power, unit in ((40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")):
         if amount and amount % (1 << power) == 0:
             return f"{amount >> power}{unit}"

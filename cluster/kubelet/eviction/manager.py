@@ -1,4 +1,4 @@
-"""Measures the node every few seconds, sets its conditions, frees space and evicts pods."""
+"""Periodically measures the node, sets its pressure conditions, reclaims space and evicts pods."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _MEMORY_PRESSURE_TAINT = "node.kubernetes.io/memory-pressure"
 
 
 class Endable(Protocol):
-    """A pod that runs on this node: a PodRunner."""
+    """A running pod that can be evicted. PodRunner implements this."""
 
     pod: Object
     uid: str
@@ -44,17 +44,17 @@ class Endable(Protocol):
 
 @dataclass(frozen=True)
 class Settings:
-    """`transition_s`: how long a condition stays after the pressure has gone."""
+    """Eviction settings. A condition lasts for `transition_s` after the pressure is gone."""
 
     thresholds: Sequence[Threshold]
     period_s: float = 10.0
     transition_s: float = 300.0
     grace_max_s: float = 30.0
-    """The longest grace period of pods evicted for a soft threshold."""
+    """The maximum grace period for evictions under a soft threshold."""
 
 
 class EvictionManager:
-    """`observe` gives the signals; `reclaim` makes room on the disk without ending pods."""
+    """The eviction manager. `observe` reads the signals; `reclaim` frees disk without evicting."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class EvictionManager:
         self._pressure = Pressure()
         self._told: frozenset[str] = frozenset()
         self._counts: Counter[str] = Counter()
-        """Of evicted pods, by signal."""
+        """The number of evicted pods by signal."""
         self._tasks = Tasks(seams.clock)
 
     def start(self) -> None:
@@ -84,17 +84,17 @@ class EvictionManager:
 
     @property
     def conditions(self) -> frozenset[str]:
-        """MemoryPressure and so on, those that hold."""
+        """The active pressure conditions, such as MemoryPressure."""
         now_s = self._seams.clock.now()
         return self._pressure.conditions(now_s, self._settings.transition_s)
 
     def metrics(self) -> list[str]:
-        """Lines of Prometheus text."""
+        """Return the metrics as lines of Prometheus text."""
         counts = (f'{METRIC}{{eviction_signal="{s}"}} {n}' for s, n in self._counts.items())
         return [f"# TYPE {METRIC} counter", *counts]
 
     def refusal(self, pod: Object) -> tuple[str, str] | None:
-        """(reason, message) for a pod that would add to the pressure there is."""
+        """Return (reason, message) if a new pod would add to the current pressure."""
         held = self.conditions
         if not held or ranking.is_critical(pod):
             return None
@@ -107,27 +107,27 @@ class EvictionManager:
             try:
                 await self.look()
             except OSError as error:
-                log.warning("the node's resources could not be looked at: %s", error)
+                log.warning("failed to measure the node's resources: %s", error)
             await self._seams.clock.sleep(self._settings.period_s)
 
     async def look(self) -> None:
-        """One pass."""
+        """Run one eviction pass."""
         found = await asyncio.to_thread(self._observe)
         now_s = self._seams.clock.now()
         self._pressure = self._pressure.after(found, self._settings.thresholds, now_s)
         if self.conditions != self._told:
-            log.warning("conditions of the node: %s", sorted(self.conditions) or "none")
+            log.warning("node pressure conditions: %s", sorted(self.conditions) or "none")
             self._told = self.conditions
             await self._on_conditions()
         candidates = await self._candidates()
         if any(runner.is_ending and not runner.is_over for runner in self._runners()):
-            return  # what it gives back has to be seen first
+            return  # Wait until the last eviction has freed its resources.
         due = self._pressure.due(now_s)
         if due is not None and not await self._made_room(due):
             self._evict_one(candidates, due, found[due.signal])
 
     async def _made_room(self, due: Threshold) -> bool:
-        """Whether the disk is fine again without what no container needs."""
+        """Reclaim unused images and containers, and return whether that relieved disk pressure."""
         if CONDITIONS[due.signal] != "DiskPressure":
             return False
         await self._reclaim()
@@ -143,10 +143,10 @@ class EvictionManager:
                 runner.end(REASON, ranking.message(each, due, found), grace_s)
                 self._counts[due.signal] += 1
                 return
-        log.warning("%s is at %d, and no pod can be ended for it", due.signal, found.available)
+        log.warning("%s is at %d, but no pod can be evicted", due.signal, found.available)
 
     async def _candidates(self) -> list[Candidate]:
-        """The pods that run. Those that use more disk than they may are ended on the way."""
+        """Return the running pods, after evicting those that exceed their storage limits."""
         usage = await self._runtime.usage()
         found = []
         for runner in self._runners():
@@ -169,7 +169,7 @@ class EvictionManager:
 
 
 def _stands_memory_pressure(pod: Object) -> bool:
-    """Pods that asked for memory, and those that say that they tolerate it."""
+    """Whether a pod is admitted under memory pressure: not BestEffort, or tolerating it."""
     if (pod.get("status") or {}).get("qosClass") != "BestEffort":
         return True
     return any(map(_tolerates, pod["spec"].get("tolerations") or ()))

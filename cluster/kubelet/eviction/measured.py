@@ -1,4 +1,4 @@
-"""What the eviction manager looks at: the node's signals, and what each pod takes."""
+"""Measures the node's eviction signals and the usage of each pod."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.machinery.meta import Object
 
 
 def signals(data_dir: str, image_dir: str = "") -> dict[str, Observed]:
-    """Of the machine and the file systems of the kubelet's folder and of its images."""
+    """Read the signals of the host, the kubelet's file system and the image file system."""
     node = node_usage.read(data_dir)
     found = {"memory.available": Observed(node.available_bytes, node.memory_bytes)}
     limit = node.processes_max
@@ -25,7 +25,7 @@ def signals(data_dir: str, image_dir: str = "") -> dict[str, Observed]:
         disk = os.statvfs(folder)
         size = disk.f_frsize
         found[f"{name}.available"] = Observed(disk.f_bavail * size, disk.f_blocks * size)
-        if disk.f_files:  # not every file system counts them
+        if disk.f_files:  # Not every file system counts inodes.
             found[f"{name}.inodesFree"] = Observed(disk.f_favail, disk.f_files)
     return found
 
@@ -38,7 +38,7 @@ def _threads() -> int:
 def candidate(
     pod: Object, usages: Mapping[str, Usage], volumes: Taken, layers: Mapping[str, Taken]
 ) -> Candidate:
-    """`usages` and `layers` by container name."""
+    """Build an eviction candidate. `usages` and `layers` are keyed by container name."""
     containers: dict[str, dict[str, int]] = {}
     for name in {*usages, *layers}:
         usage, layer = usages.get(name, Usage()), layers.get(name, Taken())
@@ -56,7 +56,7 @@ def candidate(
 
 
 def volumes(data_dir: str, pod: Object) -> dict[str, Taken]:
-    """The emptyDirs on disk, by volume name; those in memory count as memory."""
+    """Measure a pod's disk-backed emptyDirs by volume name. Others count as memory."""
     found = {}
     folder = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "volumes", "emptyDir")
     for volume in pod["spec"].get("volumes") or ():
@@ -66,7 +66,7 @@ def volumes(data_dir: str, pod: Object) -> dict[str, Taken]:
 
 
 def layers(data_dir: str, pod: Object) -> dict[str, Taken]:
-    """What each container has written outside its volumes, and its logs."""
+    """Measure each container's writable layer and logs."""
     found = {}
     logs = container_config.log_folder(data_dir, pod)
     base = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "containers")

@@ -1,4 +1,4 @@
-"""Which thresholds are met, for how long, and what conditions follow. Pure."""
+"""Tracks which thresholds are met and for how long, and derives node conditions. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Observations = Mapping[str, Observed]
 
 @dataclass(frozen=True)
 class Pressure:
-    """`since`: when each threshold that is met was first so. `seen`: when a condition last held."""
+    """When each met threshold was first met (`since`), and when each condition last held."""
 
     since: Mapping[Threshold, float] = field(default_factory=dict)
     seen: Mapping[str, float] = field(default_factory=dict)
@@ -28,13 +28,13 @@ class Pressure:
         return Pressure(since, seen)
 
     def conditions(self, now_s: float, transition_s: float) -> frozenset[str]:
-        """Those that hold, or have held less than `transition_s` ago: they must not flap."""
+        """Return the conditions that held within `transition_s`, which prevents flapping."""
         now = {CONDITIONS[each.signal] for each in self.since}
         recent = {name for name, at_s in self.seen.items() if now_s - at_s < transition_s}
         return frozenset(now | recent)
 
     def due(self, now_s: float) -> Threshold | None:
-        """The threshold to act on: met for its grace period; memory first, hard before soft."""
+        """Return a threshold whose grace period has passed: memory first, and hard before soft."""
         ripe = [each for each, at_s in self.since.items() if now_s - at_s >= each.grace_s]
         order = list(CONDITIONS)
         return min(ripe, key=lambda t: (order.index(t.signal), not t.is_hard), default=None)

@@ -1,4 +1,4 @@
-"""Which pod to evict first, and the message for it. Pure, after upstream's eviction/helpers.go."""
+"""Ranks pods for eviction and builds the message, like upstream's eviction/helpers.go. Pure."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _STATIC = "kubernetes.io/config.source"
 
 @dataclass(frozen=True)
 class Candidate:
-    """A pod that runs, and what it uses: bytes, inodes, processes, by the names in RESOURCES."""
+    """A running pod and its usage of bytes, inodes and PIDs, by the names in RESOURCES."""
 
     pod: Object
     usage: Mapping[str, int]
     containers: Mapping[str, Mapping[str, int]]
-    """The same for each container, for the message."""
+    """The usage of each container, for the message."""
 
     @property
     def priority(self) -> int:
@@ -29,13 +29,13 @@ class Candidate:
 
 
 def is_critical(pod: Object) -> bool:
-    """Nothing is gained by ending what the node itself brings up again."""
+    """Whether a pod is static or has critical priority. Such pods are never evicted."""
     source = (pod["metadata"].get("annotations") or {}).get(_STATIC, "api")
     return source != "api" or int(pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
 
 
 def ranked(candidates: Sequence[Candidate], resource: str) -> list[Candidate]:
-    """The first to go first: beyond its request, of low priority, far beyond its request."""
+    """Sort for eviction: usage above requests first, then low priority, then largest excess."""
     if resource == "pids":
         return sorted(candidates, key=lambda c: (c.priority, -c.usage.get(resource, 0)))
 

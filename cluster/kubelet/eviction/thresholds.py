@@ -1,4 +1,4 @@
-"""Below which amount of what a node is under pressure: `memory.available<100Mi`. Pure."""
+"""Eviction thresholds such as `memory.available<100Mi`. Pure."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ RESOURCES = {
     "imagefs.inodesFree": "inodes",
     "pid.available": "pids",
 }
-"""What pods take, by signal; the names are those of messages."""
+"""The resource behind each signal, as it is named in messages."""
 DEFAULT_HARD = {
     "memory.available": "100Mi",
     "nodefs.available": "5%",
     "nodefs.inodesFree": "5%",
     "imagefs.available": "5%",
 }
-"""Upstream has 10 and 15 % of a disk; nodes here share theirs with other programs."""
+"""Upstream uses 10 % and 15 % of a disk, but these nodes share disks with other programs."""
 
 
 @dataclass(frozen=True)
 class Observed:
-    """Of one signal, in bytes or pieces."""
+    """The value of one signal, in bytes or as a count."""
 
     available: int
     capacity: int
@@ -44,13 +44,13 @@ class Observed:
 
 @dataclass(frozen=True)
 class Threshold:
-    """`text` is an amount or a percentage of the capacity; a hard one has no grace period."""
+    """A threshold. `text` is an amount or a percentage. A hard threshold has no grace period."""
 
     signal: str
     text: str
     grace_s: float = 0.0
     reclaim: str = "0"
-    """How much more than the threshold must be free before the pressure is over."""
+    """How much must be free beyond the threshold before the pressure is over."""
 
     @property
     def is_hard(self) -> bool:
@@ -60,7 +60,7 @@ class Threshold:
         return _amount(self.text, capacity)
 
     def is_met(self, found: Observed, *, before: bool) -> bool:
-        """`before`: whether it was met the last time."""
+        """Whether the threshold is met. `before` says whether it was met in the last pass."""
         limit = self.limit(found.capacity)
         if before:
             limit += _amount(self.reclaim, found.capacity)
@@ -74,9 +74,10 @@ def _amount(text: str, capacity: int) -> int:
 
 
 def parse(config: Mapping[str, Any]) -> tuple[Threshold, ...]:
-    """`eviction_hard`, `eviction_soft`, `eviction_soft_grace_s`, `eviction_minimum_reclaim`.
+    """Parse the `eviction_*` settings.
 
-    Raises ValueError for what is no signal, no amount, or a soft threshold without its grace.
+    Raises ValueError for an unknown signal, an invalid amount, or a soft threshold without a grace
+    period.
     """
     hard = config.get("eviction_hard")
     hard = DEFAULT_HARD if hard is None else hard
@@ -108,7 +109,7 @@ def _check(threshold: Threshold) -> None:
 
 
 def kept_free(thresholds: Sequence[Threshold], capacity: Mapping[str, str]) -> dict[str, str]:
-    """Of memory and disk, what pods are not offered: they would be ended for using it."""
+    """Return the memory and disk that hard thresholds exclude from allocatable resources."""
     found = {}
     names = {"memory.available": "memory", "nodefs.available": "ephemeral-storage"}
     for each in thresholds:

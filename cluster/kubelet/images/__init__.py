@@ -1,5 +1,5 @@
-"""Images of a node: names, a content-addressed store, registries, unpacking, and when to pull.
+"""A node's images: names, the content-addressed store, registries, unpacking and pull policy.
 
-Belongs here: all that turns the name of an image into a folder on this machine, or lets the
-kubelet ask a runtime for it. Does not belong here: how a container runs on it (`runtimes`).
+This package turns an image name into a directory on the host, or has a runtime pull the image.
+`runtimes` runs containers from it.
 """

@@ -1,4 +1,4 @@
-"""Pulls images for pods, and remembers whose credentials the registry has accepted for them."""
+"""Pulls images for pods, and records which credentials the registry accepted."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from cluster.kubelet.runtimes.images import (
 from cluster.machinery.meta import Object
 
 Secrets = Callable[[], Awaitable[Sequence[Object]]]
-"""The pull secrets of a pod that are there."""
+"""Returns those of a pod's pull secrets that exist."""
 Known = list[tuple[Credentials, Source]]
 
 
@@ -36,7 +36,7 @@ def from_config(
     clock: Clock,
     providers: CredentialProviders | None = None,
 ) -> ImageAccess:
-    """`kind` tells the services apart that the images of a machine are in. Raises ValueError."""
+    """Build from config. `kind` separates the host's image services. Raises ValueError."""
     store = config["image_store"] or os.path.join(config["data_dir"], "images")
     records = PullRecords(os.path.join(store, "pulls", kind), config["node_name"], clock)
     verification = Verification(**(config["image_credentials"] or {}))
@@ -57,7 +57,7 @@ class ImageAccess:
     async def may_use(
         self, reference: str, image: Image, secrets: Secrets, pod: Object | None = None
     ) -> bool:
-        """Whether a pod with these secrets may use what is here without asking the registry."""
+        """Whether a pod with these secrets may use a local image without asking the registry."""
         if image == HOST_IMAGE:
             return True
         name = parse(reference)
@@ -72,12 +72,12 @@ class ImageAccess:
             return False
         matching = access.matching([each for _, each in await self._known(name, secrets, pod)])
         if isinstance(matching, PullSecret) and matching not in access.secrets:
-            with contextlib.suppress(OSError):  # then it is compared again next time
+            with contextlib.suppress(OSError):  # On failure it is compared again next time.
                 self._remember(reference, image, matching)
         return matching is not None
 
     async def pull(self, reference: str, secrets: Secrets, pod: Object | None = None) -> Image:
-        """Raises PullFailed; Unreachable, with what the pod may use meanwhile."""
+        """Pull an image. Raises PullFailed, or Unreachable with a possible fallback image."""
         name, is_known = str(parse(reference)), True
         await self._settle(name)
         try:
@@ -102,14 +102,14 @@ class ImageAccess:
             self.records.end(name, is_known)
 
     async def _known(self, name: Reference, secrets: Secrets, pod: Object | None) -> Known:
-        """The credentials that the pod has for an image."""
+        """Return the pod's credentials for an image."""
         found: Known = [*credentials.of_secrets(await secrets(), name)]
         if self._providers is not None and pod:
             found += await self._providers.find(name, pod)
         return found
 
     async def _pull(self, reference: str, known: Known) -> tuple[Image, Source]:
-        """With each of the pod's credentials, or anonymously; and whose were accepted."""
+        """Try each of the pod's credentials, or pull anonymously. Also return which worked."""
         failure = PullFailed("no credentials")
         tries: list[tuple[Credentials | None, Source]] = [*known]
         for each, source in tries or [(None, None)]:
@@ -126,7 +126,7 @@ class ImageAccess:
             self._providers.forget(pod_uid)
 
     async def _settle(self, name: str) -> None:
-        """What came of a pull that was interrupted counts as pulled, for nobody yet."""
+        """Record the image from an interrupted pull as pulled, with no verified credentials."""
         if self.records.is_pulling(name):
             image = await self.service.find(name)
             if image not in (None, HOST_IMAGE) and self.records.get(image.id) is None:

@@ -1,6 +1,6 @@
-"""What a registry says about who may read: `WWW-Authenticate`, and the answer to it. Pure.
+"""Parses a registry's `WWW-Authenticate` challenge and its token response. Pure.
 
-Token authentication: the distribution project's specification "Token Authentication".
+See the distribution project's "Token Authentication" specification.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class Challenge:
 
 
 def parse(header: str) -> Challenge:
-    """The first challenge of the header; scheme and names in lower case."""
+    """Parse the header's first challenge, with the scheme and names in lower case."""
     scheme, _, rest = header[:_HEADER_SIZE_MAX].strip().partition(" ")
     found: dict[str, str] = {}
     for name, quoted, plain in _PARAMETER.findall(rest):
@@ -38,7 +38,7 @@ def basic(credentials: Credentials) -> str:
 
 
 def token_url(challenge: Challenge, scope: str) -> str:
-    """Where to ask for a token. Raises ValueError if the challenge does not say."""
+    """Return the token endpoint's URL. Raises ValueError if the challenge has none."""
     realm = challenge.parameters.get("realm", "")
     parts = urlsplit(realm)
     if parts.scheme not in ("http", "https") or not parts.hostname or not realm.isprintable():
@@ -50,9 +50,9 @@ def token_url(challenge: Challenge, scope: str) -> str:
 
 
 def token(body: bytes) -> str:
-    """Raises ValueError."""
+    """Extract the token from a response. Raises ValueError."""
     answer = json.loads(body)
     found = (answer.get("token") or answer.get("access_token")) if isinstance(answer, dict) else ""
     if not isinstance(found, str) or not found or not found.isprintable():
-        raise ValueError("the answer holds no token")
+        raise ValueError("the response contains no token")
     return found

@@ -1,7 +1,7 @@
-"""Removes unused images when the disk fills up, by upstream's rules. `choose` is pure.
+"""Image garbage collection, by upstream's rules. `choose` is pure.
 
-Above the high threshold, images go in the order in which they were last used until the disk is
-at the low threshold; those that came lately stay.
+Above the high threshold, the least recently used images are removed until disk usage is at the low
+threshold. Recently pulled images are kept.
 """
 
 from __future__ import annotations
@@ -25,8 +25,11 @@ PERIOD_S = 300.0
 
 @dataclass(frozen=True)
 class Thresholds:
-    """Of the disk's usage. `min_age_s`: younger images are kept. `max_age_s`: what nobody has used
-    for longer goes though there is room, unless this is 0."""
+    """Disk usage thresholds.
+
+    Images younger than `min_age_s` are kept. Images unused for `max_age_s` are removed regardless
+    of disk usage, unless that is 0.
+    """
 
     high_percent: int = 85
     low_percent: int = 80
@@ -35,7 +38,7 @@ class Thresholds:
 
     def __post_init__(self) -> None:
         if not 0 <= self.low_percent <= self.high_percent <= 100:
-            raise ValueError("image garbage collection: 0 <= low <= high <= 100 is wanted")
+            raise ValueError("image garbage collection: expected 0 <= low <= high <= 100")
         if self.max_age_s and self.max_age_s <= self.min_age_s:
             raise ValueError("image garbage collection: the maximum age is above the minimum age")
 
@@ -46,7 +49,7 @@ class Disk:
     available_bytes: int
 
     def excess_bytes(self, thresholds: Thresholds) -> int:
-        """How much is to go; 0 below the high threshold."""
+        """Return the number of bytes to free, which is 0 below the high threshold."""
         used = self.capacity_bytes - self.available_bytes
         if used * 100 < self.capacity_bytes * thresholds.high_percent:
             return 0
@@ -55,7 +58,7 @@ class Disk:
 
 @dataclass(frozen=True)
 class Seen:
-    """When an image was first seen here, and when somebody used it last (0: never)."""
+    """When an image was first seen on this node, and when it was last used (0 for never)."""
 
     first_s: float
     used_s: float = 0.0
@@ -72,7 +75,7 @@ def is_used(image: Image, in_use: Collection[str]) -> bool:
 def update(
     seen: Mapping[str, Seen], images: Sequence[Image], in_use: Collection[str], now_s: float
 ) -> dict[str, Seen]:
-    """What is known about the images that are here now."""
+    """Return the updated records of the current images."""
     found = {}
     for image in images:
         old = seen.get(image.id) or Seen(now_s)
@@ -88,7 +91,7 @@ def choose(
     min_age_s: float,
     unused_s: float = 0.0,
 ) -> list[Image]:
-    """Those that may go, in the order in which they are to go. `unused_s`: for at least so long."""
+    """Return the removable images in order. They must have been unused for `unused_s`."""
     free = [each for each in images if not each.pinned and not is_used(each, in_use)]
     old = [each for each in free if now_s - seen[each.id].first_s >= min_age_s]
     old = [each for each in old if now_s - seen[each.id].last_s >= unused_s]
@@ -96,7 +99,7 @@ def choose(
 
 
 class ImageCollector:
-    """`tell(reason, message)` is a Warning about the node."""
+    """The image garbage collector. `tell(reason, message)` records a Warning on the node."""
 
     def __init__(
         self,
@@ -122,12 +125,12 @@ class ImageCollector:
         while True:
             try:
                 await self.collect()
-            except Exception as error:  # of whatever runtime: the next pass tries again
+            except Exception as error:  # Errors differ by runtime. The next pass retries.
                 self._tasks.failed("image garbage collection", error)
             await self._clock.sleep(PERIOD_S)
 
     async def collect(self) -> int:
-        """One pass; the bytes that images had which are gone."""
+        """Run one pass and return the size of the removed images."""
         if max_age_s := self._thresholds.max_age_s:
             await self.free(sys.maxsize, self._thresholds.min_age_s, max_age_s)
         wanted = self._disk().excess_bytes(self._thresholds)
@@ -142,7 +145,7 @@ class ImageCollector:
         return freed
 
     async def free(self, wanted_bytes: int, min_age_s: float = 0.0, unused_s: float = 0.0) -> int:
-        """Remove unused images until so much is free, if there are enough; the bytes they had."""
+        """Remove unused images until `wanted_bytes` are freed, and return the bytes freed."""
         now_s, freed = self._clock.wall(), 0
         images, in_use = await self._service.list(), await self._service.in_use()
         if self._records is not None:
@@ -153,7 +156,7 @@ class ImageCollector:
                 break
             try:
                 await self._service.remove(image.id)
-            except InUse:  # since a moment ago
+            except InUse:  # A container has just started to use it.
                 continue
             freed += image.size_bytes
             log.info("removed image %s, %d bytes", image.tags or image.id, image.size_bytes)

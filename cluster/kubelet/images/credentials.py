@@ -1,4 +1,4 @@
-"""Names and passwords for registries, from Secrets of pods. Pure."""
+"""Reads registry credentials from a pod's Secrets. Pure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DOCKER_HUB = ("index.docker.io", "docker.io", "registry-1.docker.io")
 
 
 def of_secrets(secrets: Iterable[Object], name: Reference) -> list[tuple[Credentials, PullSecret]]:
-    """Those that fit the image, the most exact first. A malformed Secret counts as empty."""
+    """Return the credentials for an image, most specific first. Malformed Secrets are empty."""
     found = [
         (len(where), credentials, _source(secret, credentials))
         for secret in secrets
@@ -52,7 +52,7 @@ def _entries(secret: Object) -> dict[str, Object]:
 
 
 def fits(where: str, name: Reference) -> bool:
-    """A host, maybe with `*` in its labels, a port and a start of the path (upstream's keyring)."""
+    """Match a host, with optional wildcards, port and path prefix, like upstream's keyring."""
     where = where.removeprefix("https://").removeprefix("http://").rstrip("/")
     host, _, path = where.partition("/")
     if path in ("v1", "v2"):

@@ -1,6 +1,6 @@
-"""Manifests, indexes and configs of images as values. Pure.
+"""Parses image manifests, indexes and configs. Pure.
 
-OCI image specification 1.1 and Docker's schema 2, which differ in media types only.
+It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in media types.
 """
 
 from __future__ import annotations
@@ -30,12 +30,12 @@ _INDEXES_MAX = 16
 
 
 class BadImage(Exception):
-    """What should be an image is none, or one that we do not take."""
+    """An image is malformed or unsupported."""
 
 
 @dataclass(frozen=True)
 class Descriptor:
-    """A blob by its content."""
+    """A reference to a blob by its digest."""
 
     digest: str
     size_bytes: int
@@ -52,7 +52,7 @@ class Manifest:
 
 @dataclass(frozen=True)
 class ImageConfig:
-    """What an image says about its containers. `diff_ids`: digests of the layers as plain tar."""
+    """An image's defaults for containers. `diff_ids` are the uncompressed layers' digests."""
 
     entrypoint: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
@@ -68,7 +68,7 @@ def digest_of(data: bytes) -> str:
 
 
 def decode(data: bytes) -> Object:
-    """Raises BadImage for anything but a JSON object of bearable size."""
+    """Decode a JSON object. Raises BadImage if it is invalid or too large."""
     if len(data) > DOCUMENT_SIZE_BYTES_MAX:
         raise BadImage(f"a document of more than {DOCUMENT_SIZE_BYTES_MAX} bytes")
     try:
@@ -86,12 +86,12 @@ def is_index(document: Object, media_type: str = "") -> bool:
 
 
 def index(document: Object) -> list[Descriptor]:
-    """Raises BadImage."""
+    """Parse an index. Raises BadImage."""
     return [_descriptor(each) for each in _objects(document, "manifests", _ENTRIES_MAX)]
 
 
 def manifest(document: Object) -> Manifest:
-    """Raises BadImage."""
+    """Parse a manifest. Raises BadImage."""
     if document.get("schemaVersion") != 2:
         raise BadImage("only manifests of schema version 2 are supported")
     layers = tuple(_descriptor(each) for each in _objects(document, "layers", _LAYERS_MAX))
@@ -99,7 +99,7 @@ def manifest(document: Object) -> Manifest:
 
 
 def config(document: Object) -> ImageConfig:
-    """Raises BadImage."""
+    """Parse a config. Raises BadImage."""
     run = document.get("config") or {}
     root = document.get("rootfs") or {}
     if not isinstance(run, dict) or not isinstance(root, dict):

@@ -1,4 +1,4 @@
-"""HTTP GET for registries: proxies, redirects, bounded bodies; connections are not kept."""
+"""HTTP GET for registries, with proxies, redirects and size limits. No connection is reused."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cluster.kubelet.images.settings import Endpoint
 
 CONNECT_S = 10.0
 SILENT_S = 60.0
-"""Give up on a server after this time without data."""
+"""Give up on a server after this long without data."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
 """OpenSSL's reasons, depending on its version, for a plain-text response to a handshake."""
 _REDIRECTS_MAX = 5
@@ -25,11 +25,11 @@ _REDIRECTS = (301, 302, 303, 307, 308)
 
 
 class Unanswered(Exception):
-    """No answer, or not all of it."""
+    """The response is missing or incomplete."""
 
 
 class Unreachable(Unanswered):
-    """There is no way to the server: no name, no route, refused, silence, or a proxy's no."""
+    """The server cannot be reached: DNS, routing, a refusal, a timeout or a proxy error."""
 
 
 class NotTls(Unanswered):
@@ -38,7 +38,7 @@ class NotTls(Unanswered):
 
 @dataclass
 class Answer:
-    """Head of an answer; its body comes piece by piece. `redirected`: another host has sent it."""
+    """A response with a streamed body. `redirected` means that it came from another host."""
 
     status: int
     headers: Mapping[str, str]
@@ -46,7 +46,7 @@ class Answer:
     redirected: bool = False
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """Raises Unanswered if it breaks off."""
+        """Yield the body in chunks. Raises Unanswered if it is interrupted."""
         try:
             while True:
                 async with asyncio.timeout(SILENT_S):
@@ -60,12 +60,12 @@ class Answer:
             raise Unanswered(f"the connection broke off: {error}") from None
 
     async def body(self, size_bytes_max: int) -> bytes:
-        """All of it. Raises Unanswered, also for more than is allowed."""
+        """Read the whole body. Raises Unanswered, also if it exceeds the limit."""
         data = bytearray()
         async for chunk in self.chunks():
             data += chunk
             if len(data) > size_bytes_max:
-                raise Unanswered(f"the answer is longer than {size_bytes_max} bytes")
+                raise Unanswered(f"the response is longer than {size_bytes_max} bytes")
         return bytes(data)
 
 
@@ -73,7 +73,7 @@ class Answer:
 async def get(
     network: Network, endpoint: Endpoint, target: str, headers: Mapping[str, str]
 ) -> AsyncIterator[Answer]:
-    """Follows redirects, to other hosts without the Authorization. Raises Unanswered."""
+    """Send a GET and follow redirects. Other hosts get no Authorization. Raises Unanswered."""
     sent, at = dict(headers), endpoint
     for _ in range(_REDIRECTS_MAX):
         connection = await _connect(network, at)
@@ -102,7 +102,7 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
                 at.host, at.port, Connection, tls=context, server_name=name
             )
     except TimeoutError:
-        raise Unreachable(f"{at.authority} does not answer") from None
+        raise Unreachable(f"{at.authority} does not respond") from None
     except ssl.SSLError as error:
         if getattr(error, "reason", "") in _NOT_TLS:
             hint = "set `plain_http: true` for the registry in --registries"
@@ -117,7 +117,7 @@ async def _connect(network: Network, at: Endpoint) -> Connection:
 async def _connect_by(
     network: Network, proxy: Proxy, at: Endpoint, context: ssl.SSLContext | None
 ) -> Connection:
-    """With TLS the proxy only carries what it cannot read. Raises Unreachable, OSError."""
+    """Connect through a proxy, with a tunnel for TLS. Raises Unreachable or OSError."""
     try:
         transport, connection = await network.connect(proxy.host, proxy.port, Connection)
     except OSError as error:
@@ -132,7 +132,7 @@ async def _connect_by(
         raise Unreachable(f"{proxy}: {error}") from None
     if status != 200:
         connection.close()
-        raise Unreachable(f"{proxy} answered {status} when asked for {at.authority}")
+        raise Unreachable(f"{proxy} returned {status} for {at.authority}")
     inner, loop = Connection(), asyncio.get_running_loop()
     secured = await loop.start_tls(transport, inner, context, server_hostname=at.host)
     assert secured is not None
@@ -181,7 +181,7 @@ def _url(at: Endpoint, target: str) -> str:
 
 
 def _target(url: str, like: Endpoint) -> tuple[Endpoint, str]:
-    """Raises Unanswered for what is no URL of HTTP, and for a step down to plain HTTP."""
+    """Parse a redirect. Raises Unanswered unless it is HTTP(S) without a TLS downgrade."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or not url.isprintable():
         raise Unanswered("a redirect to something that is not HTTP")

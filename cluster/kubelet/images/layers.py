@@ -50,7 +50,7 @@ _EXTENSIONS = (
 )
 _ZSTD, _ZSTD_SKIPPABLE = b"\x28\xb5\x2f\xfd", b"\x2a\x4d\x18"
 _ZSTD_OPTIONS: Mapping[int, int] = {zstd.DecompressionParameter.window_log_max: 27}
-"""At most 128 MiB of memory, which is what the strongest of its levels ask for."""
+"""Limits the window to 128 MiB, which is what zstd's highest levels need."""
 _MALFORMED = (
     tarfile.TarError,
     EOFError,
@@ -67,7 +67,7 @@ _IMPOSSIBLE = (FileNotFoundError, NotADirectoryError, FileExistsError, IsADirect
 
 @dataclass(frozen=True)
 class Bounds:
-    """Of all layers of an image together, unpacked."""
+    """Limits for all unpacked layers of an image together."""
 
     size_bytes: int = 32 << 30
     entries: int = 2_000_000
@@ -75,7 +75,7 @@ class Bounds:
 
 @dataclass
 class Unpacked:
-    """What came of it. `skipped` counts devices and names that no file system takes."""
+    """Totals of an unpacking. `skipped` counts devices and names that are invalid on disk."""
 
     size_bytes: int = 0
     entries: int = 0
@@ -83,7 +83,7 @@ class Unpacked:
 
 
 class _Member(tarfile.TarInfo):
-    """A header whose extensions are bounded: the library reads them into memory as a whole."""
+    """A tar header with size-limited extensions, which the library reads into memory."""
 
     def _proc_member(self, tar: tarfile.TarFile) -> tarfile.TarInfo:
         if self.type in _EXTENSIONS and self.size > _METADATA_SIZE_BYTES_MAX:
@@ -92,7 +92,7 @@ class _Member(tarfile.TarInfo):
 
 
 class _Hashing(io.RawIOBase):
-    """Passes a stream on and knows its digest and length."""
+    """A stream wrapper that computes the digest and the length."""
 
     def __init__(self, source: IO[bytes], size_bytes_max: int) -> None:
         self._source, self._left = source, size_bytes_max
@@ -107,14 +107,14 @@ class _Hashing(io.RawIOBase):
         return data
 
     def digest(self) -> str:
-        """Of all of it: what follows the archive counts, too."""
+        """Return the digest of the whole stream, including data after the archive."""
         while self.read(_COPY_BYTES):
             pass
         return "sha256:" + self._hasher.hexdigest()
 
 
 def decompressed(file: IO[bytes]) -> IO[bytes]:
-    """By its first bytes, whatever its media type says."""
+    """Decompress a file according to its magic bytes, regardless of its media type."""
     head = file.read(6)
     file.seek(0)
     if head[:2] == b"\x1f\x8b":
@@ -129,9 +129,9 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 def unpack(
     layer: IO[bytes], root: str, bounds: Bounds, so_far: Unpacked, diff_id: str = ""
 ) -> None:
-    """Lay one layer over what is in `root`. Raises BadImage, also if it is not `diff_id`."""
+    """Apply one layer to `root`. Raises BadImage, also if its digest is not `diff_id`."""
     try:
-        # The archive's own headers and paddings come on top of what files hold.
+        # Allow for tar headers and padding in addition to the file contents.
         most = (bounds.size_bytes - so_far.size_bytes) + (bounds.entries + 1) * 2048
         stream = _Hashing(decompressed(layer), most)
         with (
@@ -339,7 +339,7 @@ def _id(number: int) -> int:
 
 
 def _parts(name: str) -> list[str]:
-    """A name of an archive as parts below the root; `..` never leads above it."""
+    """Split an archive path into components. `..` never escapes the root."""
     if "\0" in name:
         raise BadImage("a name with a zero byte")
     found: list[str] = []
@@ -349,7 +349,7 @@ def _parts(name: str) -> list[str]:
         elif part not in ("", "."):
             found.append(part)
     if len(found) > _DEPTH_MAX:
-        raise BadImage(f"a path deeper than {_DEPTH_MAX} folders")
+        raise BadImage(f"a path deeper than {_DEPTH_MAX} directories")
     return found
 
 

@@ -1,7 +1,7 @@
-"""The images of the process runtime: those of the machine's store, pulled into it if need be.
+"""The image service of the process runtime, backed by the host's image store.
 
-Containers may run on the machine's own files instead, so that clusters run wherever Ray runs:
-`HOST_FILES` says when.
+Containers can also run on the host's own files, so that clusters work wherever Ray does.
+`HOST_FILES` lists the modes.
 """
 
 from __future__ import annotations
@@ -32,13 +32,14 @@ from cluster.kubelet.runtimes.images import (
 )
 
 HOST_FILES = ("never", "offline", "always")
-"""`offline`: while the registry of an image cannot be reached. `always`: instead of each image that
-is not here and whose registry the settings do not name; no other registry is asked."""
+"""When containers run on the host's files. `offline`: while the image's registry is unreachable.
+`always`: for every missing image whose registry is not configured; no other registry is contacted.
+"""
 
 
 @dataclass(frozen=True)
 class Prepared:
-    """An image that can be run on. `lock` keeps it: a descriptor for whoever asked to close."""
+    """An unpacked image. It is kept until the caller closes the descriptor `lock`."""
 
     root: str
     lock_path: str
@@ -48,15 +49,17 @@ class Prepared:
 
 
 def from_config(config: Mapping[str, Any], data_dir: str, seams: Seams) -> LocalImages:
-    """`image_store` (a folder, DATA/images by default), `registries`, `proxies` (see the module
-    of that name) and `host_files` (`always`). Raises ValueError."""
+    """Build from `image_store` (default DATA/images), `registries`, `proxies` and `host_files`.
+
+    Raises ValueError.
+    """
     store = ImageStore(config["image_store"] or os.path.join(data_dir, "images"))
     registries = settings.parse(config["registries"] or {}, config["proxies"])
     return LocalImages(store, registries, seams, config["host_files"])
 
 
 class LocalImages:
-    """An `images.ImageService`."""
+    """Implements `images.ImageService`."""
 
     def __init__(
         self,
@@ -70,7 +73,7 @@ class LocalImages:
         self.store, self.roots = store, Roots(store)
         self.host_files = host_files
         self.can_run = True
-        """Whether containers can have the files of an image here; else pulls are of no use."""
+        """Whether containers can run from image files on this host. If not, pulling is useless."""
         self._registries = registries
         self._puller = Puller(seams, store, registries, architecture()) if seams else None
 
@@ -83,7 +86,7 @@ class LocalImages:
         return HOST_IMAGE if is_host else None
 
     def _asks(self, name: Reference) -> bool:
-        """Whether its registry is one for this node."""
+        """Whether this node contacts the image's registry."""
         return self.host_files != "always" or self._registries.knows(name.registry)
 
     def _find(self, reference: str, name: Reference) -> StoredImage | None:
@@ -100,20 +103,21 @@ class LocalImages:
         try:
             os.close(await self._use(stored))
         except (BadImage, OSError) as error:
-            if isinstance(error, BadImage):  # it never will be one: do not take it for present
+            # It is invalid for good, so it must not count as present.
+            if isinstance(error, BadImage):
                 await asyncio.to_thread(self._drop, stored.image_id)
             raise PullFailed(f"failed to unpack image {reference!r}: {error}") from None
         return _image(stored)
 
     def _instead(self, reference: str, name: Reference) -> Image | None:
-        """The image if it is here already (its pull policy is Always), else the machine's files."""
+        """Return the fallback for an unreachable registry: the local image, else host files."""
         if self.host_files != "offline":
             return None
         stored = self._find(reference, name)
         return HOST_IMAGE if stored is None else _image(stored)
 
     async def prepare(self, reference: str) -> Prepared | None:
-        """None if the image is not here. Raises PullFailed."""
+        """Unpack and lock an image, or return None if it is not present. Raises PullFailed."""
         stored = self._find(reference, _parse(reference)) if reference else None
         if stored is None:
             return None
@@ -130,7 +134,7 @@ class LocalImages:
         )
 
     async def _use(self, stored: StoredImage) -> int:
-        """Whoever is cancelled meanwhile, such as the start of a deleted pod, leaves no lock."""
+        """Lock an image without leaking the lock if the caller is cancelled."""
         locks: list[int] = []
         gave_up = threading.Event()
 
@@ -151,7 +155,7 @@ class LocalImages:
         return [_image(stored) for stored in self.store.images()]
 
     async def remove(self, image_id: str) -> None:
-        """Raises InUse; then nothing was removed."""
+        """Remove an image. Raises InUse without removing anything."""
         await asyncio.to_thread(self._remove, image_id)
 
     def _remove(self, image_id: str) -> None:
@@ -159,13 +163,13 @@ class LocalImages:
         self._drop(image_id)
 
     def _drop(self, image_id: str) -> None:
-        """With what else nobody needs any more."""
+        """Remove an image and the blobs and directories that are no longer needed."""
         self.store.forget(image_id)
         self.store.collect()
         self.roots.sweep()
 
     async def in_use(self) -> set[str]:
-        """Of all nodes that share the store: those that somebody runs on."""
+        """Return the IDs of the images that any node sharing the store is using."""
         images = self.store.images()
         return {each.image_id for each in images if self.roots.is_used(each.image_id)}
 
@@ -193,6 +197,6 @@ def _image(stored: StoredImage) -> Image:
 
 
 def _release(locks: list[int]) -> None:
-    """Two threads may do it at once."""
+    """Close a lock. Safe to call from two threads at once."""
     with contextlib.suppress(IndexError):
         os.close(locks.pop())

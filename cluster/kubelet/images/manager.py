@@ -1,7 +1,7 @@
-"""When a pod's image is used as it is here and when it is pulled, with upstream's reasons.
+"""Applies image pull policies, with upstream's reasons and events.
 
-A pull goes on beside the pod's own task, so that a pod can be deleted meanwhile. Failures are
-backed off by pod and image, 10 s doubling to 300 s unless the node says otherwise.
+A pull runs outside the pod's task, so that the pod can be deleted meanwhile. Failures back off per
+pod and image, by default from 10 s doubling up to 300 s.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from cluster.machinery.meta import Object
 
 _ON_ITS_WAY = ("ContainerCreating", "", 60.0)
 Tell = Callable[[str, str, str], None]
-"""An event of the pod: type, reason, message."""
+"""Records a pod event: (type, reason, message)."""
 _REMEDY = "Load the image with `raykube image load`, or name a mirror in `raykube up --registries`"
 _OR_COMMAND = "or give the container a `command`, which then runs on this machine's own files"
 _ON_HOST = (
@@ -38,7 +38,7 @@ _AS_IT_WAS = 'Image "{}" is used as it is here, though its pull policy is Always
 
 
 class ImageNotReady(Exception):
-    """The container waits, with this reason, and is to be tried again after a while."""
+    """The container must wait for its image, with this reason, and be retried later."""
 
     def __init__(self, reason: str, message: str, retry_s: float) -> None:
         super().__init__(message)
@@ -47,9 +47,10 @@ class ImageNotReady(Exception):
 
 @dataclass(frozen=True)
 class Request:
-    """The next start of one container. `secrets` gives the pull secrets that are there.
+    """The image request for a container's next start.
 
-    `changed` is called when a pull has ended, well or not: ask again.
+    `secrets` returns the existing pull secrets. `changed` is called when a pull has finished,
+    successfully or not, and the caller should then ask again.
     """
 
     pod_uid: str
@@ -72,7 +73,7 @@ class Request:
         fetch: Callable[[Sequence[str]], Awaitable[Mapping[Any, Object | None]]],
         changed: Callable[[], None],
     ) -> Request:
-        """`fetch` gives Secrets of the pod's namespace by their names."""
+        """Build a request. `fetch` returns Secrets in the pod's namespace by name."""
         names = pull_secrets(pod)
 
         async def secrets() -> Sequence[Object]:
@@ -98,12 +99,12 @@ class _Failed:
 
 
 def pull_secrets(pod: Object) -> list[str]:
-    """Names; admission has added those of the pod's service account where it had none."""
+    """Return the names of a pod's pull secrets, including those that admission added."""
     return [each.get("name", "") for each in pod["spec"].get("imagePullSecrets") or ()]
 
 
 def policy_of(container: Mapping[str, Any]) -> str:
-    """As the API server has defaulted it, or would."""
+    """Return a container's pull policy, with the API server's default."""
     given = container.get("imagePullPolicy")
     if given:
         return str(given)
@@ -121,7 +122,7 @@ class ImageManager:
         self._failed: dict[tuple[str, str], _Failed] = {}
 
     async def ensure(self, request: Request, tell: Tell) -> Image:
-        """The image, if it is here as the policy wants it. Raises ImageNotReady."""
+        """Return the image once the pull policy is satisfied. Raises ImageNotReady."""
         if request.key in self._pulls:
             return self._finished(request, tell)
         found = await self._present(request, tell)
@@ -174,7 +175,7 @@ class ImageManager:
         raise ImageNotReady("ImagePullBackOff", whole, failed.until_s - now_s)
 
     async def _pull(self, request: Request) -> tuple[Image, float]:
-        """And the seconds that it took."""
+        """Pull an image, and return it with the duration in seconds."""
         begun_s = self._clock.now()
         image = await self._access.pull(request.image, request.secrets, request.pod)
         return image, self._clock.now() - begun_s
@@ -194,7 +195,7 @@ class ImageManager:
         raise self._pull_failed(request, tell, str(error))
 
     def _unreachable(self, request: Request, tell: Tell, error: Unreachable) -> Image:
-        """What there is instead, if the container can run on it. Raises ImageNotReady."""
+        """Return the fallback image if the container can run on it. Raises ImageNotReady."""
         instead = error.instead
         if instead == HOST_IMAGE and not request.has_command:
             raise self._pull_failed(request, tell, f"{error}. {_REMEDY}, {_OR_COMMAND}")
@@ -222,7 +223,7 @@ class ImageManager:
         return ImageNotReady(reason, message, retry_s)
 
     async def forget(self, pod_uid: str) -> None:
-        """The pod goes: its pulls end, what has come stays for the next one."""
+        """Cancel a deleted pod's pulls. Downloaded data is kept for the next pull."""
         self._access.forget(pod_uid)
         for key in [key for key in self._failed if key[0] == pod_uid]:
             del self._failed[key]
@@ -236,7 +237,7 @@ class ImageManager:
 
 
 def _pulled(name: str, image: Image, took_s: float) -> str:
-    """In upstream's words, which tools read."""
+    """Return upstream's Pulled message, which tools parse."""
     took = f"{round(took_s, 3):g}s"
     size = f"Image size: {image.size_bytes} bytes."
     return f'Successfully pulled image "{name}" in {took} ({took} including waiting). {size}'

@@ -1,7 +1,4 @@
-"""Names of images, as pods and registries write them. Pure.
-
-The grammar is that of the distribution project's `reference` package.
-"""
+"""Parses image references, with the grammar of the distribution project. Pure."""
 
 from __future__ import annotations
 
@@ -21,12 +18,12 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 
 class InvalidName(ValueError):
-    """What cannot be the name of an image."""
+    """The text is not a valid image reference."""
 
 
 @dataclass(frozen=True)
 class Reference:
-    """An image at a registry: by `tag`, by `digest` ("sha256:HEX"), or by both: the digest wins."""
+    """An image reference by `tag`, `digest` ("sha256:HEX") or both. The digest takes precedence."""
 
     registry: str
     repository: str
@@ -35,7 +32,7 @@ class Reference:
 
     @property
     def name(self) -> str:
-        """Without tag and digest: docker.io/library/busybox."""
+        """The name without tag and digest, such as docker.io/library/busybox."""
         return f"{self.registry}/{self.repository}"
 
     @property
@@ -44,7 +41,7 @@ class Reference:
 
     @property
     def wanted(self) -> str:
-        """What to ask the registry for."""
+        """The digest or tag to request from the registry."""
         return self.digest or self.tag
 
     def with_digest(self, digest: str) -> Reference:
@@ -56,10 +53,7 @@ class Reference:
 
 
 def parse(text: str) -> Reference:
-    """With the defaults filled in: `busybox` is docker.io/library/busybox:latest.
-
-    Raises InvalidName.
-    """
+    """Parse a reference. `busybox` is docker.io/library/busybox:latest. Raises InvalidName."""
     head, at, digest = text.partition("@")
     if at and not is_digest(digest):
         raise InvalidName(f"{text!r}: the digest must be sha256: and 64 hexadecimal digits")
@@ -77,7 +71,7 @@ def parse(text: str) -> Reference:
 
 
 def _split_registry(head: str) -> tuple[str, str]:
-    """The first part is a host if it looks like one: a dot, a port, or localhost."""
+    """Split off the first component if it looks like a host: a dot, a port, or localhost."""
     first, slash, rest = head.partition("/")
     is_host = "." in first or ":" in first or first == "localhost" or first != first.lower()
     if not slash or not is_host:

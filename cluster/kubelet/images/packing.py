@@ -1,6 +1,6 @@
-"""Images from folders and archives: OCI layouts, what `docker save` writes, plain root folders.
+"""Imports images from OCI layouts, `docker save` archives and plain root directories.
 
-Nothing of an archive is ever unpacked to the disk by its own names: its files are read as blobs.
+Archive members are read as blobs and never extracted under their own names.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from cluster.kubelet.images.store import ImageStore, StoredImage, read_chunks
 from cluster.machinery.meta import Object
 
 Open = Callable[[str], IO[bytes]]
-"""A file of the source by its name there. Raises KeyError or FileNotFoundError."""
+"""Opens a file of the source by name. Raises KeyError or FileNotFoundError."""
 
 _NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 _MEMBERS_MAX = 100_000
@@ -33,9 +33,9 @@ _MEMBERS_MAX = 100_000
 def load(
     store: ImageStore, path: str, architecture: str, name: Reference | None = None
 ) -> list[StoredImage]:
-    """Every image of an archive or a folder. `name` is for images that bring none.
+    """Import all images of an archive or directory. Raises BadImage or OSError.
 
-    Raises BadImage, OSError.
+    `name` is used for images that have no name.
     """
     store.create()
     if os.path.isdir(path):
@@ -60,7 +60,7 @@ def _load_folder(
     def opened(inside: str) -> IO[bytes]:
         whole = os.path.realpath(os.path.join(path, inside))
         if not whole.startswith(os.path.realpath(path) + "/"):
-            raise BadImage(f"{inside!r} leads out of the folder")
+            raise BadImage(f"{inside!r} points outside the directory")
         return open(whole, "rb")
 
     names = {each for each in ("index.json", "manifest.json", "oci-layout")
@@ -68,7 +68,7 @@ def _load_folder(
     if names:
         return _load_from(store, opened, names, architecture, name)
     if name is None:
-        raise BadImage(f"{path} is a root folder, which has no name: give one")
+        raise BadImage(f"{path} is a root directory, which has no name: give one")
     return [from_root(store, path, architecture, name)]
 
 
@@ -129,7 +129,7 @@ def _named(entry: Descriptor, name: Reference | None) -> Reference:
         return name
     for key in _NAMES:
         text = entry.annotations.get(key, "")
-        if ":" in text or "/" in text:  # a bare tag names nothing
+        if ":" in text or "/" in text:  # A bare tag is not a name.
             try:
                 return parse(text)
             except InvalidName as error:
@@ -212,13 +212,13 @@ def _add_manifest(store: ImageStore, config: bytes, layers: list[Descriptor]) ->
     return Descriptor(store.add(data), len(data), documents.OCI_MANIFEST)
 
 
-# Root folders.
+# Root directories.
 
 
 def from_root(
     store: ImageStore, path: str, architecture: str, name: Reference, run: Object | None = None
 ) -> StoredImage:
-    """An image of one layer. `run` is the `config` of the image's config (Cmd, Env, ...)."""
+    """Import a directory as a one-layer image. `run` is the image's `config` (Cmd, Env, ...)."""
     store.create()
     with tempfile.TemporaryFile(dir=store.folder) as plain:
         with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
@@ -239,7 +239,7 @@ def from_root(
 
 
 def _reproducible(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Sockets have no place in an archive, and devices none in an image."""
+    """Filter archive members. Devices are left out of an image."""
     return None if member.ischr() or member.isblk() else member
 
 

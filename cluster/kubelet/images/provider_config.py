@@ -1,4 +1,4 @@
-"""Which credential providers a node has, from upstream's CredentialProviderConfig."""
+"""Parses a node's credential providers from upstream's CredentialProviderConfig."""
 
 from __future__ import annotations
 
@@ -27,22 +27,21 @@ _PROVIDER = {
 
 @dataclass(frozen=True)
 class TokenWish:
-    """What a program is told of the pod's service account. `by_token`: its answer is for the pods
-    that have this very token."""
+    """A provider's tokenAttributes. With `by_token`, responses are cached per token."""
 
     audience: str
     by_token: bool
     is_required: bool
     required: Sequence[str] = ()
     optional: Sequence[str] = ()
-    """Keys of annotations."""
+    """The annotation keys that the provider receives."""
 
 
 @dataclass(frozen=True)
 class Provider:
     name: str
     images: Sequence[str]
-    """Patterns of those that it is asked about."""
+    """The image patterns that the provider handles."""
     keep_s: float
     args: Sequence[str] = ()
     env: Mapping[str, str] = field(default_factory=dict)
@@ -50,7 +49,7 @@ class Provider:
 
 
 def parse(given: Any) -> list[Provider]:
-    """Of a CredentialProviderConfig. Raises ValueError."""
+    """Parse a CredentialProviderConfig. Raises ValueError."""
     if not isinstance(given, dict) or (given.get("apiVersion"), given.get("kind")) != KIND:
         raise ValueError(f"it is no {KIND[1]} of {KIND[0]}")
     try:
@@ -97,7 +96,7 @@ def _wish(given: Object) -> TokenWish:
 
 
 def read(path: str) -> list[Provider]:
-    """Raises ValueError, also for a file that is not there."""
+    """Read a config file. Raises ValueError, also if it is missing."""
     try:
         with open(path, "rb") as file:
             return config_files.read(file.read(), path, parse, {"providers": [_PROVIDER]})

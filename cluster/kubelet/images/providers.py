@@ -1,7 +1,7 @@
-"""Credentials from programs of clouds: upstream's credential providers for kubelets.
+"""Runs kubelet credential provider plugins.
 
-Such a program is told the name of an image, and maybe a token of the pod's service account, and
-answers with names and passwords for registries. They are kept for as long as it says.
+A plugin receives an image name and optionally a service account token, and returns registry
+credentials. They are cached for as long as the response allows.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _KEPT_MAX = 1024
 
 @dataclass(frozen=True)
 class _Account:
-    """What is told of a pod's service account. `key` tells accounts apart among kept answers."""
+    """The service account data sent to a plugin. `key` distinguishes accounts in the cache."""
 
     source: PullAccount | None = None
     token: str = ""
@@ -45,11 +45,11 @@ class _Account:
 
 
 Auths = Mapping[str, Credentials]
-"""By pattern of images."""
+"""Credentials by image pattern."""
 
 
 class CredentialProviders:
-    """`folder` has the programs."""
+    """Runs the plugins in `folder`."""
 
     def __init__(
         self,
@@ -65,14 +65,16 @@ class CredentialProviders:
         self._turns = {each.name: asyncio.Lock() for each in providers}
 
     async def find(self, name: Reference, pod: Object) -> list[tuple[Credentials, Source]]:
-        """What fits the image. A program that fails counts as one that has nothing: see the log."""
+        """Return the credentials for an image. A plugin that fails is logged and skipped."""
         found: list[tuple[Credentials, Source]] = []
         for provider in self._providers:
             if any(fits(pattern, name) for pattern in provider.images):
                 try:
                     found += await self._ask(provider, name, pod)
                 except (OSError, ValueError, ApiError, ClientError) as error:
-                    log.warning("credential provider %s, image %s: %s", provider.name, name, error)
+                    log.warning(
+                        "credential provider %s failed for image %s: %s", provider.name, name, error
+                    )
         return found
 
     def forget(self, pod_uid: str) -> None:
@@ -84,7 +86,7 @@ class CredentialProviders:
         account = await self._account(provider.token, pod) if provider.token else _Account()
         if account is None:
             return []
-        async with self._turns[provider.name]:  # so that the next one finds what is kept
+        async with self._turns[provider.name]:  # Serialized, so that the next call hits the cache.
             auths = self._known(provider, name, account.key)
             if auths is None:
                 auths = await self._run(provider, name, account)
@@ -93,7 +95,7 @@ class CredentialProviders:
         return [(auths[where], account.source) for where in fitting]
 
     async def _account(self, wish: TokenWish, pod: Object) -> _Account | None:
-        """None: the program is not for this pod. Raises ApiError, ClientError."""
+        """Return the account data, or None to skip the plugin. Raises ApiError or ClientError."""
         name = (pod.get("spec") or {}).get("serviceAccountName")
         if not name:
             return None if wish.is_required else _Account()
@@ -142,7 +144,7 @@ class CredentialProviders:
         self._kept[key] = until_s, auths
 
     async def _execute(self, provider: Provider, request: bytes) -> bytes:
-        """Raises OSError."""
+        """Run a plugin and return its output. Raises OSError."""
         pipe = asyncio.subprocess.PIPE
         process = await asyncio.create_subprocess_exec(
             os.path.join(self._folder, provider.name),
@@ -156,7 +158,7 @@ class CredentialProviders:
             async with asyncio.timeout(_TIMEOUT_S):
                 output, errors = await process.communicate(request)
         except TimeoutError:
-            raise OSError(f"no answer within {_TIMEOUT_S:g} s") from None
+            raise OSError(f"no response within {_TIMEOUT_S:g} s") from None
         finally:
             if process.returncode is None:
                 process.kill()
@@ -168,14 +170,14 @@ class CredentialProviders:
 
 
 def _places(name: Reference) -> dict[Any, str]:
-    """For which images an answer is kept, by `cacheKeyType`."""
+    """Return an image's cache key for each `cacheKeyType`."""
     return {"Image": name.name, "Registry": name.registry, "Global": ""}
 
 
 def auths_of(answer: Any, token: str, provider: Provider) -> Auths:
-    """Raises ValueError for what is no answer."""
+    """Parse a plugin's response. Raises ValueError."""
     if not isinstance(answer, dict) or answer.get("apiVersion") != API:
-        raise ValueError(f"its answer is no CredentialProviderResponse of {API}")
+        raise ValueError(f"its output is not a CredentialProviderResponse of {API}")
     found = {}
     for where, each in (answer.get("auth") or {}).items():
         password = str(each.get("password") or "")

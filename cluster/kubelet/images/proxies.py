@@ -1,6 +1,6 @@
-"""Which HTTP proxy leads to a server: HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Pure.
+"""Selects the HTTP proxy for a server from HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Pure.
 
-Proxies are a mapping as `urllib.request.getproxies_environment` gives it: `https`, `http`, `no`.
+The settings have the keys of `urllib.request.getproxies_environment`: `https`, `http`, `no`.
 """
 
 from __future__ import annotations
@@ -19,17 +19,14 @@ class Proxy:
     host: str
     port: int
     authorization: str = ""
-    """A header's value; "" where the proxy wants none."""
+    """The Proxy-Authorization value, or "" if none is needed."""
 
     def __str__(self) -> str:
         return f"proxy {self.host}:{self.port}"
 
 
 def choose(proxies: Mapping[str, str], host: str, *, tls: bool) -> Proxy | None:
-    """None: the server is asked directly.
-
-    Raises ValueError for what is no HTTP proxy.
-    """
+    """Return the proxy, or None for a direct connection. Raises ValueError if it is not HTTP."""
     url = proxies.get("https" if tls else "http", "")
     if not url or _is_excepted(proxies, host):
         return None
@@ -40,7 +37,7 @@ def choose(proxies: Mapping[str, str], host: str, *, tls: bool) -> Proxy | None:
 
 
 def _is_excepted(proxies: Mapping[str, str], host: str) -> bool:
-    """By domain, address or range of addresses; this machine always is."""
+    """Whether NO_PROXY matches by domain, address or CIDR. Loopback always matches."""
     excepted = [each.strip().lower() for each in proxies.get("no", "").split(",")]
     try:
         address = ipaddress.ip_address(host)

@@ -1,8 +1,8 @@
-"""Files that say which images kubelets have pulled, and for whom, in upstream's format.
+"""Records which images kubelets have pulled and with which credentials, in upstream's format.
 
-`pulled/` has a record for each image, `pulling/` a note for each pull that goes on: so an image
-counts as pulled, too, if the kubelet was killed before it wrote the record. Nodes that share their
-images share this folder.
+`pulled/` has a record per image, and `pulling/` an intent per pull in progress. An image therefore
+counts as pulled even if the kubelet was killed before writing the record. Nodes that share an image
+store share this directory.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _VERSION = "kubelet.config.k8s.io/v1beta1"
 
 
 class PullRecords:
-    """`node` tells the notes of kubelets apart that share `folder`."""
+    """The records in `folder`. `node` distinguishes the intents of kubelets that share it."""
 
     def __init__(self, folder: str, node: str, clock: Clock) -> None:
         self._pulled = os.path.join(folder, "pulled")
@@ -33,14 +33,14 @@ class PullRecords:
         self._count: Counter[str] = Counter()
 
     def get(self, image_id: str) -> Mapping[str, Access] | None:
-        """By name without tag. None if no kubelet has pulled the image."""
+        """Return an image's access by untagged name, or None if no kubelet has pulled it."""
         try:
             with open(self._record(image_id), encoding="utf-8") as file:
                 return _accesses(json.load(file))
         except FileNotFoundError:
             return None
         except (ValueError, TypeError, KeyError, AttributeError):
-            return {}  # damaged: it was pulled, and credentials have to be shown again
+            return {}  # Corrupt: it was pulled, and credentials must be verified again.
 
     def put(self, image_id: str, accesses: Mapping[str, Access]) -> None:
         now = meta.format_time(self._clock.wall())
@@ -50,7 +50,7 @@ class PullRecords:
         self._write(self._record(image_id), record)
 
     def keep_only(self, image_ids: Collection[str], before_s: float) -> None:
-        """Drop what was written before this time about images that are not here."""
+        """Delete the records of missing images that were written before `before_s`."""
         kept = {self._record(each) for each in image_ids}
         for path in glob.glob(os.path.join(glob.escape(self._pulled), "sha256-*")):
             with contextlib.suppress(FileNotFoundError):
@@ -61,13 +61,13 @@ class PullRecords:
         return bool(glob.glob(glob.escape(self._note(image, "")) + "*"))
 
     def begin(self, image: str) -> None:
-        """Note a pull of this name."""
+        """Record the intent to pull an image."""
         self._count[image] += 1
         note = {"kind": "ImagePullIntent", "apiVersion": _VERSION, "image": image}
         self._write(self._note(image, self._node), note)
 
     def end(self, image: str, is_known: bool = True) -> None:
-        """The note stays if it is not known what came of the pull."""
+        """Remove a pull intent, unless the outcome of the pull is unknown."""
         self._count[image] -= 1
         if self._count[image] <= 0:
             del self._count[image]
@@ -82,7 +82,7 @@ class PullRecords:
         return os.path.join(self._pulling, f"{_file_name(image)}.{node}")
 
     def _write(self, path: str, value: Object) -> None:
-        """In one step, so that no reader sees half of it."""
+        """Write a file atomically."""
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
         new = os.path.join(os.path.dirname(path), f"new-{os.path.basename(path)}-{self._node}")
         with open(new, "w", encoding="utf-8") as file:

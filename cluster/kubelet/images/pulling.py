@@ -1,4 +1,4 @@
-"""Fetching an image from its registry, or a mirror of it, into the store."""
+"""Pulls an image from its registry or a mirror into the store."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ log = logging.getLogger(__name__)
 
 _AT_ONCE = 3
 IMAGE_SIZE_BYTES_MAX = 64 << 30
-"""The limit for an image's compressed size, by its manifest."""
+"""The limit for an image's compressed size, according to its manifest."""
 UNREACHABLE_S = 30.0
-"""Retry an unreachable registry after this time. Meanwhile pulls fail at once, without waiting."""
+"""Retry an unreachable registry after this time. Until then, pulls fail immediately."""
 _FIRST_PROGRESS_S = 10.0
-"""Log the progress of a pull after this time, then each time after twice as long."""
+"""Log a pull's progress after this time, and then at doubling intervals."""
 
 
 class Puller:
@@ -36,10 +36,10 @@ class Puller:
         self._architecture = architecture
         self._fetching: dict[str, asyncio.Lock] = {}
         self._unreachable: dict[str, tuple[float, str]] = {}
-        """Until when by registry, and why."""
+        """By registry: the time of the next attempt and the last error."""
 
     async def pull(self, name: Reference, credentials: Credentials | None) -> StoredImage:
-        """Raises PullFailed; Unreachable if neither the registry nor a mirror was there."""
+        """Pull an image. Raises PullFailed, or Unreachable if no registry or mirror responds."""
         now_s = self._seams.clock.now()
         until_s, why = self._unreachable.get(name.registry, (0.0, ""))
         if now_s < until_s:
@@ -62,7 +62,7 @@ class Puller:
     async def _clients(
         self, name: Reference, credentials: Credentials | None
     ) -> AsyncIterator[RepositoryClient]:
-        """Mirrors first. They are others' servers: the registry's own password is not for them."""
+        """Yield a client per endpoint, mirrors first. Mirrors never get the credentials."""
         endpoints = self._registries.endpoints(name.registry)
         for at in endpoints[:-1]:
             yield RepositoryClient(self._seams, at, name, None, retries=0)  # The next one may work.

@@ -1,4 +1,4 @@
-"""Reading from a registry: the OCI distribution specification, "Pull"."""
+"""A registry client for the "Pull" part of the OCI distribution specification."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ _LOCKED_S = 0.2
 
 
 class RegistryError(Exception):
-    """The registry does not give it."""
+    """The registry rejected a request."""
 
 
 class RepositoryClient:
-    """One repository at one endpoint, as one user; tokens are kept for its life."""
+    """A client for one repository, endpoint and user. It caches its token."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class RepositoryClient:
             self._authorization = f"Bearer {credentials.registry_token}"
 
     async def manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
-        """By tag or digest. Raises RegistryError; what is not of its digest is refused."""
+        """Get a manifest by tag or digest, and verify the digest. Raises RegistryError."""
         try:
             return await self._manifest(wanted)
         except http.NotTls:
@@ -72,12 +72,12 @@ class RepositoryClient:
         return Descriptor(digest, len(data), kind), data
 
     async def fetch(self, blob: Descriptor, store: ImageStore) -> None:
-        """Into the store. A download that broke off goes on where it was, now or another day.
+        """Download a blob into the store, resuming any partial download.
 
-        Raises RegistryError, BadImage.
+        Raises RegistryError or BadImage.
         """
         with await self._part(store.part_path(blob.digest)) as part:
-            if store.has(blob.digest):  # another node of this machine was quicker
+            if store.has(blob.digest):  # Another node on this host finished first.
                 os.unlink(part.name)
                 return
             for left in reversed(range(_TRIES)):
@@ -90,7 +90,7 @@ class RepositoryClient:
             await asyncio.to_thread(store.finish_part, blob)
 
     async def _part(self, path: str) -> BinaryIO:
-        """The file to append to, locked: nodes of one machine share the store."""
+        """Open and lock the partial file, because the nodes of a host share the store."""
         while True:
             part = _locked(path)
             if part is not None:
@@ -103,7 +103,7 @@ class RepositoryClient:
             return
         headers = {"range": f"bytes={have}-"} if have else {}
         async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as answer:
-            if answer.status == 200 and have:  # it does not know Range
+            if answer.status == 200 and have:  # The registry ignored the Range header.
                 have = part.truncate(0)
             async for chunk in answer.chunks():
                 have += len(chunk)
@@ -121,7 +121,7 @@ class RepositoryClient:
 
     @contextlib.asynccontextmanager
     async def _get(self, target: str, headers: Mapping[str, str]) -> AsyncIterator[Answer]:
-        """A successful answer. If the registry asks for credentials, repeat the request once."""
+        """Yield a successful response, retrying once with credentials if challenged."""
         for is_last in (False, True):
             sent = dict(headers)
             if self._authorization:
@@ -179,15 +179,15 @@ class RepositoryClient:
             return await got.body(_TOKEN_SIZE_BYTES_MAX)
 
     async def _error(self, answer: Answer) -> RegistryError:
-        """In the words of upstream's runtimes, which users know and tools look for."""
+        """Build an error in the wording of upstream's runtimes, which tools match."""
         said = ""
         with contextlib.suppress(Unanswered):
             said = _message(await answer.body(_ERROR_SIZE_BYTES_MAX))
         if answer.status == 404:
             return RegistryError(f"{self._name}: not found")
         if answer.status in (401, 403):
-            return self._denied(said or f"the registry answered {answer.status}")
-        text = f"{self._at.authority} answered {answer.status}"
+            return self._denied(said or f"the registry returned {answer.status}")
+        text = f"{self._at.authority} returned {answer.status}"
         return RegistryError(f"{text}: {said}" if said else text)
 
     def _denied(self, why: str) -> RegistryError:
@@ -196,7 +196,7 @@ class RepositoryClient:
 
 
 def _message(body: bytes) -> str:
-    """What a registry says of its refusal (a limit of pulls, say), in one line; "" for nothing."""
+    """Return the registry's error message, such as a rate limit, on one line, or ""."""
     try:
         first = json.loads(body)["errors"][0]
         text = f"{first.get('code', '')}: {first.get('message', '')}".strip(": ")
@@ -206,7 +206,7 @@ def _message(body: bytes) -> str:
 
 
 def _locked(path: str) -> BinaryIO | None:
-    """None while somebody else has it, or has just completed it."""
+    """Lock a partial file. Return None if another process holds it or has just finished."""
     part: BinaryIO = open(path, "ab")  # noqa: SIM115  # the caller closes it
     try:
         fcntl.flock(part, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""The list of images in a Node's status. Pure."""
+"""Builds the image list for a Node's status. Pure."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from cluster.kubelet.runtimes.images import Image
 
 _IMAGES_MAX = 50
 _NAMES_MAX = 5
-"""Upstream's bounds: Node objects are written often and read by many."""
+"""Upstream's limits, because Node objects are written often and widely read."""
 
 
 def of_node(images: Iterable[Image]) -> list[dict[str, Any]]:
-    """The largest first, each with its names."""
+    """List images with their names, largest first."""
     largest = sorted(images, key=lambda each: (-each.size_bytes, each.id))[:_IMAGES_MAX]
     return [
         {"names": [*each.digests, *each.tags][:_NAMES_MAX], "sizeBytes": each.size_bytes}

@@ -1,9 +1,9 @@
-"""Unpacked images: folders that all containers share, kept while one uses them.
+"""Unpacked images: root directories that containers share. All calls block.
 
-`STORE/roots/HEX/fs` is the root folder, HEX the image's id. Users of it hold a shared lock on
-`STORE/roots/HEX/lock`: kubelets for the pods they have, and the process beside each container. The
-kernel gives the lock back when a process ends, so nothing can be leaked. Who removes the folder
-takes the lock alone. Blocking.
+`STORE/roots/HEX/fs` is the root directory of the image with the ID HEX. Its users, which are
+kubelets and each container's monitor process, hold a shared lock on `STORE/roots/HEX/lock`. The
+kernel releases the lock when a process exits, so it cannot leak. Removal takes the lock
+exclusively.
 """
 
 from __future__ import annotations
@@ -42,10 +42,7 @@ class Roots:
         return os.path.isdir(self.root(image_id))
 
     def use(self, image: StoredImage) -> int:
-        """Unpack it if need be and lock it for this process: a descriptor to close some day.
-
-        Raises BadImage.
-        """
+        """Unpack an image if needed and return a lock descriptor to close. Raises BadImage."""
         while True:
             lock = self._lock(image.image_id)
             fcntl.flock(lock, fcntl.LOCK_SH)
@@ -61,14 +58,14 @@ class Roots:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def _is_current(self, image_id: str, lock: int) -> bool:
-        """Whether the locked file is still the one of that name: it may have been removed."""
+        """Whether the locked file is still at its path, or has been removed."""
         try:
             return os.path.samestat(os.fstat(lock), os.stat(self.path(image_id) + "/lock"))
         except FileNotFoundError:
             return False
 
     def _unpack(self, image: StoredImage) -> None:
-        """Beside its place first: what is in its place is complete."""
+        """Unpack into a temporary directory and rename it, so that it appears complete."""
         with self._only_one(image.image_id):
             if self.is_unpacked(image.image_id):
                 return
@@ -106,7 +103,7 @@ class Roots:
         return False
 
     def remove(self, image_id: str) -> None:
-        """Raises InUse. The folder is set aside in one step, then removed."""
+        """Rename an image's directory and then delete it. Raises InUse."""
         if not os.path.isdir(self.path(image_id)):
             return
         lock = self._lock(image_id)
@@ -121,7 +118,7 @@ class Roots:
         records.remove_tree(gone)
 
     def sweep(self) -> None:
-        """What no image of the store belongs to any more, and what broke off."""
+        """Delete the directories of removed images and of interrupted operations."""
         known = {image.image_id.removeprefix("sha256:") for image in self._store.images()}
         for entry in list(os.scandir(self._folder)) if os.path.isdir(self._folder) else ():
             if entry.name.startswith((".", "new-", "gone-")):

@@ -32,7 +32,7 @@ _FIELDS = {"mirrors": [str], "server": str, "plain_http": bool, "insecure": bool
 
 @dataclass(frozen=True)
 class Endpoint:
-    """Where one registry, or a mirror of it, answers."""
+    """The address of a registry or one of its mirrors."""
 
     host: str
     port: int
@@ -41,7 +41,7 @@ class Endpoint:
     ca: str = ""
     path: str = ""
     proxies: Mapping[str, str] = field(default_factory=dict)
-    """The proxies to choose from: see `proxies`."""
+    """The proxy settings. See `proxies`."""
     is_tls_optional: bool = False
     """Whether to fall back to plain HTTP if the server does not use TLS."""
 
@@ -69,7 +69,7 @@ class Registries:
         return registry in self._known or "*" in self._known
 
     def endpoints(self, registry: str) -> list[Endpoint]:
-        """Where to ask, in order: mirrors first."""
+        """Return a registry's endpoints in the order to try, mirrors first."""
         found = self._known.get(registry) or self._known.get("*") or Registry()
         scheme = "http" if found.plain_http else "https"
         server = found.server or f"{scheme}://{_HOSTS.get(registry, registry)}"
@@ -86,9 +86,9 @@ class Registries:
 
 
 def parse(value: Any, proxies: Mapping[str, str] | None = None) -> Registries:
-    """Raises ValueError with what is wrong."""
+    """Parse registry settings. Raises ValueError."""
     if not isinstance(value, Mapping):
-        raise ValueError("registries: a mapping from registries to their settings is wanted")
+        raise ValueError("registries: expected a mapping from registries to their settings")
     known = {str(name): _registry(str(name), each) for name, each in value.items()}
     return Registries(known, proxies)
 
@@ -111,7 +111,7 @@ def check_file(value: Mapping[str, Any]) -> None:
 
 def _registry(name: str, value: Any) -> Registry:
     if not isinstance(value or {}, Mapping):
-        raise ValueError(f"registries: {name}: settings are wanted")
+        raise ValueError(f"registries: {name}: expected a mapping of settings")
     value = dict(value or {})
     if unknown := set(value) - set(_FIELDS):
         raise ValueError(f"registries: {name}: unknown setting {sorted(unknown)[0]!r}")

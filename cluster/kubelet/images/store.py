@@ -1,9 +1,8 @@
-"""The content-addressed store of a machine's images: blobs, and what names stand for.
+"""The host's content-addressed image store: blobs and image names.
 
-The folder is an OCI image layout (`oci-layout`, `index.json`, `blobs/sha256/HEX`), so that other
-tools can read it. Several processes share it: nodes of one machine and the `raykube` command.
-Writers take turns by a lock on `lock`; readers need none, since files are replaced in one step.
-Blocking; callers on an event loop use threads.
+The directory is an OCI image layout (`oci-layout`, `index.json`, `blobs/sha256/HEX`), so other
+tools can read it. The host's nodes and the `raykube` command share it. Writers lock the file
+`lock`. Readers need no lock, because files are replaced atomically. All calls block.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _CHUNK_BYTES = 1 << 20
 
 @dataclass(frozen=True)
 class StoredImage:
-    """An image that is here in full. `digests`: NAME@DIGEST as they were pulled."""
+    """A completely stored image. `digests` holds the NAME@DIGEST references it was pulled by."""
 
     manifest: Descriptor
     image_id: str
@@ -43,7 +42,7 @@ class StoredImage:
     config: ImageConfig
     layers: tuple[Descriptor, ...]
     loaded: bool = False
-    """Loaded by a user, not pulled. Never removed to free space: perhaps no registry has it."""
+    """Loaded by a user. It is never garbage-collected, because no registry may have it."""
 
     def is_named(self, name: Reference) -> bool:
         if name.digest:
@@ -59,14 +58,14 @@ class ImageStore:
         self._read: tuple[tuple[int, int], list[StoredImage]] | None = None
 
     def create(self) -> None:
-        """Only for its owner: layers may hold programs that must not be run outside."""
+        """Create the store with owner-only access, since layers may contain setuid programs."""
         os.makedirs(self._blobs, mode=0o700, exist_ok=True)
         os.chmod(self.folder, 0o700)
         _write(os.path.join(self.folder, "oci-layout"), b'{"imageLayoutVersion": "1.0.0"}')
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """For whoever changes names or removes blobs."""
+        """Hold the lock that is needed to change names or remove blobs."""
         self.create()
         with open(os.path.join(self.folder, "lock"), "w", encoding="utf-8") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -81,7 +80,7 @@ class ImageStore:
         return os.path.exists(self.path(digest))
 
     def read(self, digest: str) -> bytes:
-        """A small blob. Raises BadImage if it is not here, or is too large for a document."""
+        """Read a small blob. Raises BadImage if it is missing or too large."""
         try:
             with open(self.path(digest), "rb") as file:
                 data = file.read(documents.DOCUMENT_SIZE_BYTES_MAX + 1)
@@ -92,14 +91,14 @@ class ImageStore:
         return data
 
     def add(self, data: bytes) -> str:
-        """A small blob; its digest."""
+        """Store a small blob and return its digest."""
         digest = documents.digest_of(data)
         if not self.has(digest):
             _write(self.path(digest), data)
         return digest
 
     def add_stream(self, chunks: Iterable[bytes], wanted: Descriptor | None = None) -> Descriptor:
-        """A blob from its pieces. Raises BadImage if it is not what was wanted."""
+        """Store a blob from chunks. Raises BadImage if it does not match `wanted`."""
         self.create()
         path = os.path.join(self.folder, f"new-{uuid.uuid4().hex}")
         size, hasher = 0, hashlib.sha256()
@@ -121,11 +120,11 @@ class ImageStore:
                 os.unlink(path)
 
     def part_path(self, digest: str) -> str:
-        """Where what has come of a blob so far is kept, so that a download goes on."""
+        """Return the path of a blob's partial download."""
         return self.path(digest) + ".part"
 
     def finish_part(self, wanted: Descriptor) -> None:
-        """A download is complete. Raises BadImage, and drops it, if it is not what was wanted."""
+        """Verify and commit a download. Raises BadImage and discards it on a mismatch."""
         part = self.part_path(wanted.digest)
         hasher = hashlib.sha256()
         with open(part, "rb") as file:
@@ -144,7 +143,7 @@ class ImageStore:
     # Names.
 
     def images(self) -> list[StoredImage]:
-        """Every image that is here; those whose files are damaged are left out."""
+        """Return all stored images, skipping those with corrupt files."""
         try:
             found = os.stat(self._index)
         except FileNotFoundError:
@@ -163,9 +162,9 @@ class ImageStore:
     def name(
         self, manifest: Descriptor, names: Iterable[Reference], *, loaded: bool = False
     ) -> StoredImage:
-        """Let names stand for a manifest whose blobs are all here. Raises BadImage.
+        """Give names to a manifest whose blobs are all stored. Raises BadImage.
 
-        A tag that stood for another image moves. A name's digest is what it was pulled by.
+        A tag that pointed to another image is moved. A name's digest is the one it was pulled by.
         """
         stored = _stored(self, manifest, [])
         with self.locked():
@@ -177,7 +176,7 @@ class ImageStore:
         return self.by_id(stored.image_id) or stored
 
     def forget(self, image_id: str) -> None:
-        """Take all names of an image away, and the blobs that no other image needs."""
+        """Remove an image's names and the blobs that no other image needs."""
         with self.locked():
             images = self.images()
             gone = [image for image in images if image.image_id == image_id]
@@ -197,9 +196,9 @@ class ImageStore:
             return ""
 
     def collect(self) -> int:
-        """Remove blobs that no image needs, and downloads that nobody goes on with; their bytes.
+        """Remove unused blobs and abandoned downloads, and return the bytes freed.
 
-        Pulls write blobs before their names: young blobs stay.
+        Recent blobs are kept, because a pull writes its blobs before its names.
         """
         with self.locked():
             used = _needed(self.images())
@@ -220,7 +219,7 @@ class ImageStore:
 
 
 def _needed(images: Iterable[StoredImage]) -> set[str]:
-    """Digests of their blobs."""
+    """Return the digests of these images' blobs."""
     found = set()
     for image in images:
         found |= {image.manifest.digest, image.image_id, *(each.digest for each in image.layers)}
@@ -253,7 +252,7 @@ def _load(store: ImageStore, entries: list[Object]) -> list[StoredImage]:
 
 
 def _together(one: StoredImage | None, other: StoredImage) -> StoredImage:
-    """Two manifests of one config are one image."""
+    """Merge two manifests with the same config into one image."""
     if one is None:
         return other
     tags = tuple(dict.fromkeys(one.tags + other.tags))
@@ -294,7 +293,7 @@ def _entry(manifest: Descriptor, name: Reference, *, loaded: bool) -> Object:
 
 
 def _is_replaced(entry: Object, name: Reference, digest: str) -> bool:
-    """The tag moves away from what it stood for, or the same is said again."""
+    """Whether a new name replaces this index entry or duplicates it."""
     notes = entry.get("annotations") or {}
     if name.tag:
         return bool(notes.get(_NAME) == name.tagged)
@@ -303,7 +302,7 @@ def _is_replaced(entry: Object, name: Reference, digest: str) -> bool:
 
 
 def _write(path: str, data: bytes) -> None:
-    """In one step, so that no reader sees half of it."""
+    """Write a file atomically."""
     new = f"{path}.{uuid.uuid4().hex}.new"
     with open(new, "wb") as file:
         file.write(data)

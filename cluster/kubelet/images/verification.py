@@ -1,7 +1,7 @@
-"""Whether a pod has to show its registry credentials for an image that is here already. Pure.
+"""Decides whether a pod must verify its credentials to use an image that is present. Pure.
 
-By upstream's rules: an image that was pulled with a Secret is for the pods that have this Secret,
-or one with the same credentials. What a registry gives to everybody is for all pods.
+As upstream, an image pulled with a Secret may be used by pods with that Secret or the same
+credentials. An image pulled anonymously may be used by all pods.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from cluster.kubelet.images.names import InvalidName, parse
 DEFAULT = "NeverVerifyPreloadedImages"
 _ALLOWLIST = "NeverVerifyAllowlistedImages"
 _SOURCES_MAX = 100
-"""Kept for each name of an image; the oldest have to be shown to the registry again."""
+"""The limit per image name. Evicted sources must be verified with the registry again."""
 POLICIES = ("NeverVerify", DEFAULT, _ALLOWLIST, "AlwaysVerify")
 
 
 @dataclass(frozen=True)
 class PullSecret:
-    """A Secret that a registry accepted. `credentials_hash` is that of what it says."""
+    """A Secret that a registry accepted, with a hash of its credentials."""
 
     namespace: str
     name: str
@@ -34,7 +34,7 @@ class PullSecret:
 
 @dataclass(frozen=True)
 class PullAccount:
-    """A service account for which a credential provider had credentials."""
+    """A service account for which a credential provider returned credentials."""
 
     namespace: str
     name: str
@@ -42,12 +42,12 @@ class PullAccount:
 
 
 Source = PullSecret | PullAccount | None
-"""Of credentials; None: all pods of the node have them, or none were wanted."""
+"""The origin of credentials. None means node-wide credentials or an anonymous pull."""
 
 
 @dataclass(frozen=True)
 class Access:
-    """Who may use an image by one of its names."""
+    """The credentials that grant access to one name of an image."""
 
     is_public: bool = False
     secrets: tuple[PullSecret, ...] = ()
@@ -55,11 +55,11 @@ class Access:
 
     @property
     def is_known(self) -> bool:
-        """Whether there is anybody."""
+        """Whether any pod has access."""
         return self.is_public or bool(self.secrets or self.accounts)
 
     def matching(self, given: Collection[Source]) -> Source:
-        """The first of a pod's sources that is known here, or a Secret that was changed since."""
+        """Return the pod's first source that has access, allowing for a rotated Secret."""
         hashes = {secret.credentials_hash for secret in self.secrets}
         places = {secret.place for secret in self.secrets}
         for each in given:
@@ -83,11 +83,11 @@ class Access:
 
 @dataclass(frozen=True)
 class Verification:
-    """For which images credentials are verified. Raises ValueError for what there is not."""
+    """The policy for verifying credentials. Raises ValueError for an unknown policy."""
 
     policy: str = DEFAULT
     allowlist: Sequence[str] = ()
-    """Names without tag; those that end in `/*` stand for all names that begin so."""
+    """Image names without tags. A name with the suffix `/*` matches by prefix."""
 
     def __post_init__(self) -> None:
         if self.policy not in POLICIES:
@@ -98,7 +98,7 @@ class Verification:
             _check(pattern)
 
     def is_wanted(self, image: str, was_pulled: bool) -> bool:
-        """`was_pulled`: by a kubelet; otherwise somebody has put it there."""
+        """Whether an image needs verification. It is preloaded unless a kubelet `was_pulled` it."""
         if self.policy == _ALLOWLIST:
             return not any(_matches(pattern, image) for pattern in self.allowlist)
         return self.policy == "AlwaysVerify" or (self.policy == DEFAULT and was_pulled)
@@ -113,7 +113,7 @@ def _check(pattern: str) -> None:
 
 
 def _matches(pattern: str, image: str) -> bool:
-    """As the pod writes the name, and in full."""
+    """Match a pattern against the name as the pod writes it and against its full form."""
     names = {_bare(image), parse(image).name}
     if pattern.endswith("/*"):
         return any(name.startswith(pattern[:-1]) for name in names)
@@ -121,7 +121,7 @@ def _matches(pattern: str, image: str) -> bool:
 
 
 def _bare(image: str) -> str:
-    """Without tag and digest."""
+    """Strip the tag and digest from a name."""
     try:
         parse(image)
     except InvalidName as error:

@@ -1,5 +1,5 @@
-"""Networks of pods on nodes that root runs: a namespace each, wired to the node's own network.
+"""Pod networking for nodes that run as root: one network namespace per pod.
 
-Belongs here: namespaces, links, addresses and routes of a node and its pods. Does not belong here:
-which address a pod gets (`kubelet.sandbox`) and the traffic of Services (`cluster.proxy`).
+This package manages the namespaces, links, addresses and routes of a node and its pods.
+`kubelet.sandbox` allocates pod addresses, and `cluster.proxy` handles Service traffic.
 """

@@ -1,4 +1,4 @@
-"""Whether pods can have networks of their own on this machine: found out by making one."""
+"""Checks whether this host supports pod network namespaces, by creating one."""
 
 from __future__ import annotations
 
@@ -13,25 +13,26 @@ _IPV6_OFF = "/proc/sys/net/ipv6/conf/all/disable_ipv6"
 
 
 def why_not() -> str:
-    """What is missing, or ""."""
+    """Return why pod networks are unavailable, or ""."""
     if os.geteuid() != 0:
         return "pods have networks of their own on nodes that root runs only"
     if not os.access(_FORWARDING, os.W_OK):
         return f"{_FORWARDING} cannot be written"
     found: list[str] = []
-    trial = threading.Thread(target=_try, args=(found,))  # all that it makes goes with it
+    # Its namespace is destroyed when it exits.
+    trial = threading.Thread(target=_try, args=(found,))
     trial.start()
     trial.join()
     return "".join(found)
 
 
 def why_not_ipv6() -> str:
-    """What keeps pods from having IPv6 addresses on this machine, or ""."""
+    """Return why pods cannot have IPv6 addresses on this host, or ""."""
     try:
         with open(_IPV6_OFF, encoding="utf-8") as file:
-            return "this machine's IPv6 is turned off (disable_ipv6)" if int(file.read()) else ""
+            return "IPv6 is disabled on this host (disable_ipv6)" if int(file.read()) else ""
     except FileNotFoundError:
-        return "the kernel of this machine has no IPv6"
+        return "this host's kernel has no IPv6 support"
 
 
 def _try(found: list[str]) -> None:
@@ -44,4 +45,4 @@ def _try(found: list[str]) -> None:
         finally:
             os.close(own)
     except OSError as error:
-        found.append(f"this machine gives no network namespaces: {error}")
+        found.append(f"cannot create network namespaces on this host: {error}")

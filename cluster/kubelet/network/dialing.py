@@ -1,4 +1,4 @@
-"""Connections into the network of a pod, for port-forward."""
+"""Opens connections inside a pod's network namespace, for port forwarding."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _LOOPBACK = ("127.0.0.1", "::1")
 async def connect(
     path: str, address: str, port: int, factory: ProtocolFactory
 ) -> tuple[asyncio.Transport, Any]:
-    """To what listens in the network `path`, on a loopback address or the pod's `address`.
+    """Connect to a port on loopback or the pod's `address` in the namespace `path`.
 
-    Raises OSError. A socket belongs to the network in which it was made, whoever uses it then.
+    A socket stays in the namespace in which it was created. Raises OSError.
     """
     connected = await namespaces.apart(partial(_connect, path, address, port))
     return await asyncio.get_running_loop().create_connection(factory, sock=connected)

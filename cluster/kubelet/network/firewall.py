@@ -1,7 +1,7 @@
-"""What the firewall of a machine is told of a node's pods: that they may pass, and may ask it.
+"""Configures the host's firewall to forward and accept the traffic of a node's pods.
 
-Docker and some firewalls let nothing through a machine, and ufw nothing in. Services and the name
-server answer on the machine itself, so without the latter pods would reach neither.
+Docker and some firewalls block forwarding, and ufw blocks incoming traffic. Services and DNS are
+served on the host itself, so pods need incoming traffic to be accepted too.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _ZONE = "--zone=trusted"
 
 
 def admit(pod_cidr: str) -> None:
-    """`pod_cidr`: one range. Idempotent."""
+    """Allow the traffic of one pod CIDR. Idempotent."""
     iptables = families.of(pod_cidr).iptables
     for rule in _rules(pod_cidr):
         if run(iptables, "-w", "-C", *rule) and (error := run(iptables, "-w", "-I", *rule)):
-            log.warning("a firewall may keep pods from one another: %s", error)
+            log.warning("failed to add a firewall rule, so pod traffic may be blocked: %s", error)
     if _has_firewalld():
         run("firewall-cmd", "-q", _ZONE, f"--add-source={pod_cidr}")
 
@@ -35,7 +35,7 @@ def forget(pod_cidr: str) -> None:
 
 
 def _rules(pod_cidr: str) -> list[list[str]]:
-    """Their words, where there is iptables."""
+    """Return the rules as iptables arguments, or none if iptables is not installed."""
     if not shutil.which(families.of(pod_cidr).iptables):
         return []
     ways = (("INPUT", "-s"), ("FORWARD", "-s"), ("FORWARD", "-d"))
@@ -43,5 +43,5 @@ def _rules(pod_cidr: str) -> list[list[str]]:
 
 
 def _has_firewalld() -> bool:
-    """Its own chains come after those of iptables, and drop what these let in."""
+    """Whether firewalld runs. Its chains come after iptables and would drop the traffic."""
     return shutil.which("firewall-cmd") is not None and not run("firewall-cmd", "-q", "--state")

@@ -1,7 +1,7 @@
-"""Network namespaces that stay without a process: each is held by a mount on a file.
+"""Persistent network namespaces, each held by a bind mount on a file.
 
-Who changes its namespace is a thread of its own that ends afterwards, so that none of the kubelet's
-threads can be left in a pod's network.
+Only short-lived threads change their namespace, so that no kubelet thread can be left in a pod's
+network.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Result = TypeVar("Result")
 
 
 async def apart(work: Callable[[], Result]) -> Result:
-    """Run it in a thread that nothing else will ever run in."""
+    """Run a function in a new thread that is never reused."""
     thread = ThreadPoolExecutor(1, thread_name_prefix="namespace")
     try:
         return await asyncio.get_running_loop().run_in_executor(thread, work)
@@ -34,7 +34,7 @@ def hold(path: str, namespace: str = OWN) -> None:
 
 
 def is_held(path: str) -> bool:
-    """Whether it stands for a network; after a restart of the machine it is an empty file."""
+    """Whether the path holds a namespace. After a reboot it is just an empty file."""
     try:
         return os.stat(path).st_dev != os.stat(os.path.dirname(path)).st_dev
     except FileNotFoundError:
@@ -42,7 +42,7 @@ def is_held(path: str) -> bool:
 
 
 def release(path: str) -> None:
-    """The network goes with the last process in it, and its links with it."""
+    """Unmount a namespace. It is destroyed with its links when its last process exits."""
     if is_held(path):
         linux.unmount(path, linux.MNT_DETACH)
     if os.path.exists(path):

@@ -1,8 +1,8 @@
-"""What a node adds to the network of its machine so that its pods reach, and are reached.
+"""Configures the host's network so that a node's pods can send and receive traffic.
 
-Everything is the node's own, also where several share a machine: its address, a route that makes
-the machine answer for all Service addresses (each node's with a metric of its own), no route to
-addresses that no pod has, and rules that let its pods through and out.
+Each node has its own configuration, even on a shared host: its address, a local route for all
+Service addresses (with a per-node metric), an unreachable route for unused pod addresses, and
+forwarding and masquerading rules.
 """
 
 from __future__ import annotations
@@ -40,20 +40,25 @@ _FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 _FORWARDING_IPV6 = "/proc/sys/net/ipv6/conf/all/forwarding"
 _LISTENING = "/proc/sys/net/ipv6/conf/{}/accept_ra"
 MTU = 1500
-"""Of a machine that has no way out, in bytes."""
+"""The MTU assumed for a host without a default route."""
 _LAST_METRIC = 1 << 31
 
 
 @dataclass(frozen=True)
 class NodeNetwork:
-    """Ranges, of one IP family or of both ("A,B"). `cluster_cidr`: of all pods and Services.
-    `overlay`: see there; 0 if one machine has all.
-    `tables`: names of what other parts of the node have in the kernel, which goes with it; so do
-    virtual servers (IPVS) that lead to the pods `balanced`. `load_balancers`: ranges beyond these
-    at which the machine answers too. `name_server`: its IPv6 address, or ""; the nodes of a
-    machine hold it together, since nobody can listen where a route alone leads here. `cleanup`: of
-    the proxy's mode, as MODULE:FUNCTION; called with each name in `tables`. `api_servers`: the
-    range where the machine answers for API servers that have loopback addresses; or ""."""
+    """A node's network settings. CIDRs are for one IP family or both ("A,B").
+
+    `cluster_cidr` covers all pods and Services. `overlay` is the overlay's number, or 0 on a single
+    host. `load_balancers` are further CIDRs that the host serves. `api_servers` is the CIDR at
+    which the host serves API servers that listen on loopback, or "".
+
+    `name_server` is the DNS server's IPv6 address, or "". The host's nodes hold it together,
+    because a local route is not enough to listen on it.
+
+    These are removed with the node: the kernel rules named in `tables`, and the IPVS virtual
+    servers for the pod CIDR `balanced`. `cleanup` is the proxy mode's MODULE:FUNCTION, which is
+    called with each name in `tables`.
+    """
 
     pod_cidr: str
     service_cidr: str
@@ -68,7 +73,7 @@ class NodeNetwork:
 
     @property
     def number(self) -> int:
-        """No other node of the machine has it."""
+        """A number that is unique among the nodes of the host."""
         first = ipaddress.ip_network(ip_families.each(self.pod_cidr)[0])
         return int(first.network_address) >> 8 & 0xFFFF
 
@@ -84,7 +89,7 @@ class NodeNetwork:
 
     @property
     def table(self) -> str:
-        """The name of its tables of nftables."""
+        """The name of the node's nftables tables."""
         return "raykube-" + ip_families.each(self.pod_cidr)[0].replace("/", "-")
 
     @property
@@ -94,8 +99,7 @@ class NodeNetwork:
 
 
 def mtu() -> int:
-    """How large packets of pods may be, in bytes: so that they fit what leaves this machine by its
-    default route, wrapped or not."""
+    """Return the pod MTU: the default route's MTU minus the overlay's overhead."""
     links = [route.link for route in machine_routes.table() if not route.to.prefixlen]
     if not links:
         return MTU - overlay.OVERHEAD_BYTES
@@ -104,7 +108,7 @@ def mtu() -> int:
 
 
 def set_up(data_dir: str, wanted: NodeNetwork) -> None:
-    """Idempotent. Recorded first, so that `clear` finds it whatever happens. Raises OSError."""
+    """Configure the host, after recording the settings for `clear`. Idempotent; raises OSError."""
     if previous := recorded(data_dir):
         forget_faults(previous)  # A killed kubelet leaves the inactive rules of its faults.
     write_json(os.path.join(data_dir, RECORD), asdict(wanted))
@@ -122,7 +126,7 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
 
 
 def _forward_ipv6() -> None:
-    """A machine that passes packets on no longer listens to its routers, unless it is told to."""
+    """Enable IPv6 forwarding, and keep accepting router advertisements, which it would stop."""
     if _read(_FORWARDING_IPV6) == "1":
         return
     ways_out = {route.link for route in machine_routes.table_ipv6() if route.is_advertised}
@@ -143,7 +147,7 @@ def _write(path: str, value: str) -> None:
 
 
 def recorded(data_dir: str) -> NodeNetwork | None:
-    """Of the node with this folder; None if it shares the machine's."""
+    """Return a node's recorded settings, or None if its pods use the host network."""
     try:
         with open(os.path.join(data_dir, RECORD), encoding="utf-8") as file:
             return NodeNetwork(**json.load(file))
@@ -152,7 +156,7 @@ def recorded(data_dir: str) -> NodeNetwork | None:
 
 
 def clear(data_dir: str) -> None:
-    """What `set_up` did for the node with this folder is undone."""
+    """Undo `set_up` for the node with this directory."""
     if (known := recorded(data_dir)) is None:
         return
     with Netlink() as node:
@@ -174,7 +178,7 @@ def clear(data_dir: str) -> None:
 
 
 def forget_tables(data_dir: str) -> None:
-    """A machine without power answers for no Service: its proxy has to make them anew."""
+    """Delete the node's Service rules, as a power loss would. The proxy must recreate them."""
     if (known := recorded(data_dir)) is None:
         return
     for name, family in product(known.tables, families.each(known.pod_cidr)):
@@ -194,31 +198,33 @@ def forget_faults(node: NodeNetwork) -> None:
 
 
 def _clean_up(function: str, tables: Sequence[str]) -> None:
-    """The record names the function, since kubelets do not import the proxy."""
+    """Call the proxy's cleanup function by name, since the kubelet does not import the proxy."""
     module, _, name = function.partition(":")
     for table in tables if function else ():
         getattr(import_module(module), name)(table)
 
 
 def _has_other_nodes(gone: NodeNetwork) -> bool:
-    """On this machine, of the same cluster: each has refused what no pod of it has."""
+    """Whether the host has another node of this cluster, judging by its unreachable route."""
     inside = ip_families.among(gone.cluster_cidr, IPV4)
     refused = [route.to for route in machine_routes.table() if route.link == REJECTED]
     return any(to.overlaps(ipaddress.IPv4Network(own)) for to in refused for own in inside)
 
 
 def _let_out(wanted: NodeNetwork) -> None:
-    """Beyond the cluster nobody knows a pod's address: there it speaks as its node."""
+    """Masquerade traffic that leaves the cluster, where pod addresses are not routable."""
     if not command.has_nft():
-        log.warning("pods of this node reach nothing beyond the cluster: install nftables")
+        log.warning(
+            "pods on this node cannot reach addresses outside the cluster: install nftables"
+        )
         return
     text = "".join(_way_out(pods, wanted) for pods in ip_families.each(wanted.pod_cidr))
     if error := command.run("nft", "-f", "-", text=text):
-        log.warning("pods of this node reach nothing beyond the cluster: %s", error)
+        log.warning("pods on this node cannot reach addresses outside the cluster: %s", error)
 
 
 def _way_out(pods: str, wanted: NodeNetwork) -> str:
-    """The table of one IP family."""
+    """Return the masquerading table for one IP family."""
     family = families.of(pods)
     inside = ", ".join(ip_families.among(wanted.cluster_cidr, family.name))
     rule = f"{family.ip} saddr {pods} {family.ip} daddr != {{ {inside} }} masquerade"

@@ -1,7 +1,7 @@
-"""Pods of several machines reach each other: packets go from machine to machine in UDP (VXLAN).
+"""The VXLAN overlay that connects pods on different hosts.
 
-A machine has one such link for a cluster. Who is behind it follows from the Nodes alone: the pods'
-range of each, and its machine's address, which also says the hardware address of the far end.
+A host has one VXLAN link per cluster. Its peers are derived from the Node objects: each node's pod
+CIDR and host address, from which the peer's MAC address follows.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from cluster.netfilter.netlink import Netlink, Route
 log = logging.getLogger(__name__)
 
 OVERHEAD_BYTES = 50
-"""What wrapping adds to a packet (RFC 7348, section 5)."""
+"""The encapsulation overhead per packet (RFC 7348, section 5)."""
 _PORT = 4789
 _SIMULATED = "raykube.dev/fleet"
 _RETRY_S = 5.0
 
 
 def far_ends(nodes: Iterable[dict[str, Any]], machine: str) -> dict[str, str]:
-    """Ranges of pods on other machines, and the address of each one's machine. Pure."""
+    """Map each pod CIDR on another host to that host's address."""
     found: dict[str, str] = {}
     for node in nodes:
         spec = node.get("spec") or {}
@@ -45,24 +45,24 @@ def far_ends(nodes: Iterable[dict[str, Any]], machine: str) -> dict[str, str]:
 
 
 def hardware_address(machine: str) -> bytes:
-    """Of a machine's end of the overlay; locally administered."""
+    """Return the locally administered MAC address of a host's overlay link."""
     return b"\x0a\x58" + socket.inet_aton(machine)
 
 
 @dataclass(frozen=True, kw_only=True)
 class OverlaySettings:
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     machine: str
-    """The machine's address."""
+    """The host's address."""
     pod_cidr: str
-    """Of the node's pods, one range of each IP family."""
+    """The node's pod CIDRs, one per IP family."""
     number: int
-    """Tells clusters apart that share machines."""
+    """Distinguishes the overlays of clusters that share hosts."""
 
 
 class Overlay:
-    """A component of a node's actor."""
+    """The component of a node's actor that maintains the overlay's routes."""
 
     address = None
 
@@ -73,7 +73,7 @@ class Overlay:
         self._problem = "waiting for the API server"
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Raises OSError if the machine gives no such link."""
+        """Start the component. Raises OSError if the host cannot create a VXLAN link."""
         settings = read(OverlaySettings, config)
         self._seams, self._machine = seams, settings.machine
         self._gateways = gateways(settings.pod_cidr)
@@ -95,7 +95,7 @@ class Overlay:
                 self._apply(wanted)
                 self._problem = ""
             except OSError as error:
-                self._problem = f"routes to other machines: {error}"
+                self._problem = f"routes to other hosts: {error}"
                 log.warning(self._problem)
                 await self._seams.clock.sleep(_RETRY_S)
                 continue
@@ -107,7 +107,7 @@ class Overlay:
             self._known = wanted
 
     async def stop(self) -> None:
-        """The routes stay: pods outlive their node's actor."""
+        """Stop, but keep the routes: pods outlive their node's actor."""
         if self._tasks is not None:
             await self._tasks.stop()
             await self._nodes.stop()
@@ -122,9 +122,11 @@ class Overlay:
 def lead(
     link: str, gateways: Sequence[str], known: Mapping[str, str], wanted: Mapping[str, str]
 ) -> None:
-    """To the far ends that are `wanted`, in place of those that are `known`. `gateways`: the node's
-    own addresses. The first address of a range stands for its machine, on the overlay. Raises
-    OSError."""
+    """Replace the `known` peers with the `wanted` ones. Raises OSError.
+
+    `gateways` are the node's own addresses. The first address of a pod CIDR represents its host on
+    the overlay.
+    """
     with Netlink() as own:
         index = own.index(link)
         for pods in known.keys() - wanted.keys():
@@ -146,7 +148,7 @@ def link_name(number: int) -> str:
 
 
 def make_link(name: str, number: int, machine: str) -> None:
-    """Nodes that share a machine share it. Raises OSError."""
+    """Create the VXLAN link, which the nodes of a host share. Raises OSError."""
     with Netlink() as own:
         try:
             own.add_overlay(name, number, _PORT, machine)

@@ -32,7 +32,7 @@ class PodLinksSettings(Impairment):
     ports: Sequence[int] = ()
     protocol: str = ""
     reorder: float = 0.0
-    """The share of packets that skip the delay, as with netem. The others keep their order."""
+    """The fraction of packets that skip the delay, as in netem. The others stay in order."""
     reorder_gap: int = 0
     """At most one in this many packets skips the delay."""
     duplicate: float = 0.0

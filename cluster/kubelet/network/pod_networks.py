@@ -1,7 +1,7 @@
-"""A network for each pod: one link, `eth0`, whose other end is a link of the node.
+"""Creates each pod's network namespace, with a veth pair whose inner end is `eth0`.
 
-Every packet of a pod goes by way of the node, which has a route to each of its pods; there is no
-bridge, and pods that share a node are as far apart as any others.
+There is no bridge. All pod traffic is routed through the node, including traffic between pods on
+the same node.
 """
 
 from __future__ import annotations
@@ -21,15 +21,14 @@ from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
 
 LINK = "eth0"
 PREFIX = "rk"
-"""Of the names of the other ends, and of whatever else a node adds to its machine's links."""
+"""The name prefix of the outer ends and of all other links that a node adds to its host."""
 _FILE = "network"
 
 
 class PodNetworks:
-    """Of one node, which has the addresses `gateways`, one of each IP family that its pods have.
-    `DATA/pods/UID/network` holds a pod's.
+    """The pod networks of one node. `DATA/pods/UID/network` holds a pod's namespace.
 
-    `mtu`: how large packets may be, in bytes.
+    `gateways` are the node's addresses, one per IP family.
     """
 
     def __init__(self, data_dir: str, gateways: Sequence[str], mtu: int) -> None:
@@ -38,16 +37,16 @@ class PodNetworks:
         self._mtu = mtu
 
     def path(self, uid: str) -> str:
-        """What its processes enter; "" if the pod has no network of its own."""
+        """Return the path of a pod's namespace, or "" if it has none."""
         return namespace_path(os.path.dirname(self._folder), uid)
 
     async def attach(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
-        """Make the pod's network unless it is there. Raises OSError."""
+        """Create a pod's network unless it exists. Raises OSError."""
         if not self.path(uid):
             await namespaces.apart(partial(self._make, uid, addresses, sysctls))
 
     def _make(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
-        """Held last: whatever is not complete by then goes with this thread."""
+        """Build a namespace and persist it last, so that an incomplete one dies with the thread."""
         path = os.path.join(self._folder, uid, _FILE)
         os.makedirs(os.path.dirname(path), exist_ok=True)
         name = link_name(path)
@@ -80,29 +79,32 @@ def namespace_path(data_dir: str, uid: str) -> str:
 
 
 def release_all(data_dir: str) -> None:
-    """Of a node that ends. Removing a file ends its mounts also where this process sees none."""
+    """Release all namespaces of a stopping node.
+
+    Deleting a file also removes its mounts in other mount namespaces.
+    """
     pods = os.path.join(data_dir, "pods")
     for uid in os.listdir(pods) if os.path.isdir(pods) else ():
         namespaces.release(os.path.join(pods, uid, _FILE))
 
 
 def gateways(pod_cidr: str) -> list[str]:
-    """The node's own addresses among its pods, one in each range: their ways out."""
+    """Return the node's gateway address in each of its pod CIDRs."""
     return [str(ipaddress.ip_network(each)[1]) for each in ip_families.each(pod_cidr)]
 
 
 def gateway(pod_cidr: str) -> str:
-    """The first of them, which is that of a node without another."""
+    """Return the first gateway address, which a node without another address uses."""
     return gateways(pod_cidr)[0]
 
 
 def link_name(path: str) -> str:
-    """Of the node's end: links have at most 15 letters, and clusters share a machine."""
+    """Return a unique name for the outer link, within the limit of 15 characters."""
     return PREFIX + hashlib.sha256(os.path.abspath(path).encode()).hexdigest()[:12]
 
 
 def _wire_node(node: Netlink, name: str, ways: Sequence[tuple[str, str]]) -> None:
-    """`ways`: the pod's addresses, each with the node's own of that family."""
+    """Add the node's routes. `ways` pairs each pod address with its gateway."""
     index = node.index(name)
     node.set_up(index)
     for address, gateway in ways:
@@ -110,7 +112,7 @@ def _wire_node(node: Netlink, name: str, ways: Sequence[tuple[str, str]]) -> Non
 
 
 def _wire_pod(pod: Netlink, ways: Sequence[tuple[str, str]]) -> None:
-    """The node answers for the gateway's address on every link, so all pods can have the same."""
+    """Configure the pod's side. All pods share a gateway address, as ARP works on every link."""
     index = pod.index(LINK)
     pod.set_up(LOOPBACK)
     for address, _ in ways:
@@ -123,8 +125,7 @@ def _wire_pod(pod: Netlink, ways: Sequence[tuple[str, str]]) -> None:
 
 
 def _introduce(node: Netlink, name: str, pod: Netlink, ways: Sequence[tuple[str, str]]) -> None:
-    """With IPv6 a node answers only for the addresses of the link itself: so both ends know each
-    other from the beginning."""
+    """Add static IPv6 neighbour entries, because NDP only resolves a link's own addresses."""
     outer, inner = node.hardware_address(name), pod.hardware_address(LINK)
     for address, gateway in ways:
         if ip_families.of(address) == IPV6:

@@ -1,6 +1,5 @@
-"""Runtimes: what turns a container's description into something that runs.
+"""Container runtimes, which run a container from its spec.
 
-Belongs here: one module per runtime behind the interface of `base`, and in `helpers` the little
-programs that live outside the kubelet's process. Does not belong here: anything that knows the
-API server, restart policies or probes.
+Each runtime implements the interface in `base`. `helpers` holds the small programs that run outside
+the kubelet's process. Nothing here knows about the API server, restart policies or probes.
 """

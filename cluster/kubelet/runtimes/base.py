@@ -1,4 +1,4 @@
-"""The interface between kubelet and container runtimes."""
+"""The interface between the kubelet and container runtimes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.kubelet.runtimes.images import ImageService
 
 
 class RuntimeFailure(Exception):
-    """A container could not be created or started. `reason` is the status' waiting reason."""
+    """A container could not be created or started. `reason` becomes its waiting reason."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -19,27 +19,27 @@ class RuntimeFailure(Exception):
 
 
 class SandboxFailure(Exception):
-    """What the containers of a pod share could not be made; it is tried again."""
+    """A pod's sandbox could not be created. The kubelet retries."""
 
 
 @dataclass(frozen=True)
 class Mount:
-    """A file or folder of the host (`source`) at `target` in the container."""
+    """A host file or directory (`source`) that is mounted at `target` in the container."""
 
     source: str
     target: str
     read_only: bool = False
     propagation: str = "None"
-    """Of mounts that are made later: None, HostToContainer, Bidirectional."""
+    """The mount propagation: None, HostToContainer or Bidirectional."""
     is_device: bool = False
-    """Whether the source is a block device that the container may use."""
+    """Whether the source is a block device that the container may access."""
     recursive: str = ""
-    """Whether what is mounted below is read-only too: Enabled (it must be) or IfPossible."""
+    """The recursive read-only mode: Enabled, IfPossible or ""."""
 
 
 @dataclass(frozen=True)
 class PodSandbox:
-    """What the containers of a pod share. Their logs are at `log_folder`/NAME/ATTEMPT.log."""
+    """A pod's sandbox. Container logs are at `log_folder`/NAME/ATTEMPT.log."""
 
     uid: str
     name: str = ""
@@ -49,41 +49,41 @@ class PodSandbox:
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     runtime_handler: str = ""
-    """Of the pod's RuntimeClass; "" is the runtime's default."""
+    """The handler of the pod's RuntimeClass, or "" for the default."""
     host_network: bool = False
     host_pid: bool = False
     host_ipc: bool = False
     share_processes: bool = False
     privileged: bool = False
-    """Whether any container of the pod is."""
+    """Whether any container of the pod is privileged."""
     sysctls: Mapping[str, str] = field(default_factory=dict)
     first_user: int = 0
-    """Of the machine, who is root in the pod; 0: the pod has no user namespace of its own."""
+    """The host UID of the pod's root user, or 0 if the pod has no user namespace."""
     addresses: Sequence[str] = ()
-    """What the kubelet has chosen for the pod; a runtime may give it others."""
+    """The addresses that the kubelet chose. A runtime may assign others."""
     cgroup_parent: str = ""
-    """The pod's control group, as a path in the node's tree; "" where there is none."""
+    """The pod's cgroup as a path in the node's tree, or "" if there is none."""
     grace_s: float = 30.0
     """The pod's termination grace period, for a shutdown that happens without the kubelet."""
 
 
 @dataclass(frozen=True)
 class Resources:
-    """What the kernel is to give and to enforce. 0: nothing asked for, or no limit."""
+    """A container's resources. 0 means no request or no limit."""
 
     cpu_request_milli: int = 0
     cpu_limit_milli: int = 0
     memory_limit_bytes: int = 0
     oom_score_adj: int = 0
     swap_bytes: int = 0
-    """With control groups v2."""
+    """Only with cgroup v2."""
     cpus: str = ""
-    """Processors that it may run on, as 0-3,8; "" for all."""
+    """The allowed CPUs, such as 0-3,8, or "" for all."""
 
 
 @dataclass(frozen=True)
 class Seccomp:
-    """`kind` as in the API: RuntimeDefault, Unconfined or Localhost (then a `path`)."""
+    """A seccomp profile. `kind` is RuntimeDefault, Unconfined or Localhost (with a `path`)."""
 
     kind: str = "Unconfined"
     path: str = ""
@@ -91,7 +91,7 @@ class Seccomp:
 
 @dataclass(frozen=True)
 class AppArmor:
-    """`kind` as in the API; a Localhost one has a `name`, under which the machine has loaded it."""
+    """An AppArmor profile. A Localhost profile is loaded on the host under `name`."""
 
     kind: str = "RuntimeDefault"
     name: str = ""
@@ -99,9 +99,9 @@ class AppArmor:
 
 @dataclass(frozen=True)
 class ContainerSpec:
-    """What to run. `attempt` counts starts of this container in this pod from 0.
+    """A container to run. `attempt` counts its starts in this pod, from 0.
 
-    `command` stands for the image's entry point and `args` for its arguments, where given.
+    If given, `command` replaces the image's entry point and `args` its arguments.
     """
 
     pod_uid: str
@@ -113,9 +113,9 @@ class ContainerSpec:
     log_path: str
     args: Sequence[str] = ()
     image: str = ""
-    """As the pod names it."""
+    """The image as the pod names it."""
     sandbox: PodSandbox | None = None
-    """None: the container stands alone."""
+    """None for a standalone container."""
     hostname: str = ""
     working_dir: str = ""
     mounts: Sequence[Mount] = ()
@@ -123,14 +123,14 @@ class ContainerSpec:
     gid: int | None = None
     groups: Sequence[int] = ()
     strict_groups: bool = False
-    """No others, whatever the image says of its user."""
+    """Whether to omit the supplementary groups that the image defines."""
     must_not_be_root: bool = False
-    """Also if it is the image that names the user."""
+    """Enforces runAsNonRoot, even if the user comes from the image."""
     read_only_root: bool = False
     no_new_privileges: bool = False
     privileged: bool = False
     unmasked_proc: bool = False
-    """Whether /proc is as the kernel has it (procMount: Unmasked)."""
+    """Whether /proc is unmasked (procMount: Unmasked)."""
     add_capabilities: Sequence[str] = ()
     drop_capabilities: Sequence[str] = ()
     seccomp: Seccomp = Seccomp()
@@ -138,30 +138,30 @@ class ContainerSpec:
     resources: Resources = Resources()
     stdin: bool = False
     stdin_once: bool = False
-    """The first client that attached and left ends the input."""
+    """Whether stdin closes when the first attached client disconnects."""
     tty: bool = False
     target_id: str = ""
-    """A running container of the same pod whose processes this one shares."""
+    """A running container of the same pod whose PID namespace this one shares."""
     cdi_devices: Sequence[str] = ()
-    """By their names in CDI, such as `vendor.com/gpu=0`."""
+    """CDI device names, such as `vendor.com/gpu=0`."""
     hooks: Sequence[Mapping[str, Any]] = ()
-    """Of its devices' drivers, as CDI has them."""
+    """The hooks of its devices, in CDI's format."""
     annotations: Mapping[str, str] = field(default_factory=dict)
-    """For container runtimes, from device plugins."""
+    """Annotations from device plugins for the container runtime."""
 
 
 class User(NamedTuple):
-    """Whom the first process of a container ran as when it started."""
+    """The user that a container's first process started as."""
 
     uid: int
     gid: int
     groups: tuple[int, ...]
-    """The supplementary ones, with `gid`."""
+    """The supplementary groups, including `gid`."""
 
 
 @dataclass(frozen=True)
 class Container:
-    """One start of a container, as the runtime knows it. Times are wall seconds."""
+    """One attempt of a container, as the runtime reports it. Times are Unix times."""
 
     pod_uid: str
     name: str
@@ -176,9 +176,9 @@ class Container:
     reason: str = ""
     message: str = ""
     image_id: str = ""
-    """What the status tells as imageID; "" where the runtime has no images."""
+    """The status's imageID, or "" if the runtime has no images."""
     user: User | None = None
-    """None: the runtime does not tell."""
+    """None if the runtime does not report it."""
 
 
 @dataclass(frozen=True)
@@ -190,8 +190,10 @@ class ExecResult:
 
 @dataclass(frozen=True)
 class Usage:
-    """What a container or a control group uses. `cpu_ns` is processor time since its start, faults
-    are counted too; the working set lacks the memory that can be had back at once.
+    """The usage of a container or cgroup.
+
+    `cpu_ns` and the fault counts are cumulative. The working set excludes memory that can be
+    reclaimed immediately.
     """
 
     cpu_ns: int = 0
@@ -201,13 +203,13 @@ class Usage:
     major_page_faults: int = 0
     processes: int = 0
     charged_bytes: int = 0
-    """All memory that counts against its limit, files that it has read too; 0 if nobody knows."""
+    """All memory that counts against the limit, including page cache, or 0 if unknown."""
     swapped_bytes: int = 0
     cached_bytes: int | None = None
-    """Of files that it has read or written; only control groups tell it."""
+    """The page cache. Only cgroups report it."""
     periods: int = 0
     throttled_periods: int = 0
-    """How many periods its limit of processor time has had, and in how many it had to wait."""
+    """The number of CPU quota periods, and of those in which it was throttled."""
 
     @property
     def memory_bytes(self) -> int:
@@ -215,7 +217,7 @@ class Usage:
 
 
 class Runtime(Protocol):
-    """Containers of one node. Each is found again after the kubelet's process was killed."""
+    """Runs the containers of one node, and finds them again after the kubelet was killed."""
 
     @property
     def name(self) -> str: ...
@@ -225,118 +227,115 @@ class Runtime(Protocol):
 
     @property
     def problem(self) -> str:
-        """Why nothing can be started now, for the node's Ready condition; or ""."""
+        """Why no container can start now, for the node's Ready condition, or ""."""
         ...
 
     @property
     def warning(self) -> str:
-        """What this runtime cannot do on this machine, for an event on each pod; or ""."""
+        """A limitation of this runtime on this host, for an event on each pod, or ""."""
         ...
 
     @property
     def reads_cdi(self) -> bool:
-        """Whether it knows what the names of CDI devices mean."""
+        """Whether the runtime resolves CDI device names itself."""
         ...
 
     @property
     def hooks(self) -> Collection[str]:
-        """The kinds of hooks that it runs for containers, by their names in CDI."""
+        """The CDI names of the hooks that the runtime runs."""
         ...
 
     @property
     def strict_groups(self) -> bool:
-        """Whether it can leave out the groups that an image gives its user."""
+        """Whether the runtime can omit the groups that an image gives its user."""
         ...
 
     def maps_users(self, handler: str) -> bool:
-        """Whether pods of this handler (of a RuntimeClass) can have user namespaces."""
+        """Whether pods with this handler can have user namespaces."""
         ...
 
     def mounts_read_only_below(self, handler: str) -> bool:
-        """Whether what is mounted below a volume can be read-only as well."""
+        """Whether this handler supports recursive read-only mounts."""
         ...
 
     @property
     def handlers(self) -> Collection[str]:
-        """That a RuntimeClass may name; "" is the default."""
+        """The handlers that a RuntimeClass may name. "" is the default."""
         ...
 
     @property
     def images(self) -> ImageService | None:
-        """None: containers run on the host's own files, whatever image a pod names."""
+        """The image service, or None if containers always run on the host's files."""
         ...
 
     async def start(self, on_change: Callable[[str], None]) -> None:
-        """Find what works here, adopt what runs; `on_change(pod uid)` when a container ends."""
+        """Detect features and adopt running containers. `on_change(pod_uid)` reports exits."""
         ...
 
     async def stop(self) -> None:
-        """Forget the containers; they go on."""
+        """Stop tracking the containers. They keep running."""
         ...
 
     def containers(self, pod_uid: str) -> list[Container]:
-        """All known starts of a pod's containers, oldest attempt first."""
+        """Return all known attempts of a pod's containers, oldest first."""
         ...
 
     def annotate(self, container_id: str, message: str) -> None:
-        """Attach the termination message of an ended container."""
+        """Attach a termination message to a container that has exited."""
         ...
 
     def pod_uids(self) -> list[str]: ...
 
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
-        """Make what the pod's containers share, unless it is there, and return its addresses.
+        """Create the pod's sandbox unless it exists. Raises SandboxFailure.
 
-        None: the pod has those that the kubelet chose. Raises SandboxFailure.
+        Returns its addresses, or none if it uses those that the kubelet chose.
         """
         ...
 
     async def run(self, spec: ContainerSpec) -> Container:
-        """Start it, and return when its program runs. Raises RuntimeFailure.
+        """Start a container and return once its program runs. Raises RuntimeFailure.
 
-        The runtime may know it by another id than the one of `spec`: that of the answer counts.
+        Use the ID in the result, which may differ from the one in `spec`.
         """
         ...
 
     async def end(self, container_id: str, grace_s: float) -> None:
-        """SIGTERM to its first process, SIGKILL after `grace_s`. Returns when it is gone.
+        """Send SIGTERM, then SIGKILL after `grace_s`, and return when the container has exited.
 
-        Called again meanwhile (the first call may be cancelled), the shorter grace counts.
+        The call may be cancelled or repeated. The shortest grace period applies.
         """
         ...
 
     async def exec(
         self, container_id: str, command: Sequence[str], *, timeout_s: float, output_bytes_max: int
     ) -> ExecResult:
-        """Run a command inside it; standard output and error together."""
+        """Run a command in a container, with stdout and stderr combined."""
         ...
 
     async def remove(self, container_id: str) -> None:
-        """Drop the record and files of an ended container (not its log)."""
+        """Remove an exited container's record and files, but not its log."""
         ...
 
     async def stop_pod(self, pod_uid: str) -> None:
-        """Its containers have ended for good: what they shared goes, what is known of them stays.
-
-        Safe to repeat.
-        """
+        """Stop a finished pod's sandbox and keep its container records. Idempotent."""
         ...
 
     async def remove_pod(self, pod_uid: str) -> None:
-        """Drop what is left of a pod whose containers have all ended."""
+        """Remove what remains of a pod whose containers have all exited."""
         ...
 
     async def usage(self) -> Mapping[str, Usage]:
-        """By id, of the containers that run."""
+        """Return the usage of the running containers, by ID."""
         ...
 
 
 @runtime_checkable
 class Networked(Protocol):
-    """A runtime whose pods may have networks that one can enter."""
+    """A runtime whose pods may have network namespaces that the kubelet can enter."""
 
     def network(self, pod_uid: str) -> str:
-        """The file that stands for the pod's own network namespace; "" if it has none."""
+        """Return the path of a pod's network namespace, or "" if it has none."""
         ...
 
 
@@ -354,8 +353,8 @@ class HostProcesses(Protocol):
 
 @runtime_checkable
 class Resizable(Protocol):
-    """A runtime that can change the limits of a container that runs."""
+    """A runtime that can change the limits of a running container."""
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
-        """Raises OSError if the kernel refuses (memory that is in use, for instance)."""
+        """Change the limits. Raises OSError if the kernel refuses, for example for used memory."""
         ...

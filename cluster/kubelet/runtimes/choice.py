@@ -1,4 +1,4 @@
-"""Creates the runtime that a kubelet's config names, and imports only that one."""
+"""Creates the runtime that a kubelet's config names, and imports only that runtime."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from cluster.kubelet.runtimes.base import Runtime
 
 KINDS = ("process", "cri", "docker")
 LABEL = "raykube.dev/runtime"
-"""Of nodes, so that a RuntimeClass can choose those that have its runtime."""
+"""The node label with which a RuntimeClass can select the nodes that have its runtime."""
 NETWORKS = {"process": ("host", "own"), "cri": ("host", "cni"), "docker": ("host",)}
-"""What `pod_network` may be. Beyond "host" each pod has a network namespace of its own."""
+"""The valid values of `pod_network`. Except with "host", each pod has a network namespace."""
 
 
 def groups(config: Mapping[str, Any], data_dir: str) -> Tree | None:
-    """The control groups that containers are put in; None where there are none for us.
+    """Return the cgroup tree for containers, or None if cgroups are unavailable.
 
-    Container runtimes know a group by its path from the top. Raises ValueError if the groups cannot
-    do what is asked for.
+    External runtimes address a cgroup by its path from the root. Raises ValueError if the cgroups
+    cannot support the config.
     """
     if not config["cgroups"]:
         return None
@@ -34,10 +34,10 @@ def groups(config: Mapping[str, Any], data_dir: str) -> Tree | None:
 
 
 def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | None) -> Runtime:
-    """`runtime` and `pod_network` (see NETWORKS); for `cri` and `docker` also `runtime_endpoint`,
-    for `docker` `sandbox_image`: what holds the namespaces of pods.
+    """Create the runtime. Raises ValueError for an unsupported combination.
 
-    Raises ValueError for what there is not.
+    It reads `runtime` and `pod_network` (see NETWORKS), `runtime_endpoint` for `cri` and `docker`,
+    and `sandbox_image` for `docker`.
     """
     kind, network = config["runtime"], config["pod_network"]
     if kind not in KINDS:

@@ -1,4 +1,4 @@
-"""Commands in containers and attached clients, for the process runtime: `interactive.Running`."""
+"""exec and attach for the process runtime. Both implement `interactive.Running`."""
 
 from __future__ import annotations
 
@@ -150,7 +150,7 @@ class _AttachedInput:
         await self._sink.write(attachments.message(attachments.STDIN, data))
 
     def close(self) -> None:
-        """The shim decides whether that ends the input of the process (stdinOnce)."""
+        """Signal the end of input. The shim closes the process's stdin only with stdinOnce."""
         if self._end is None:
             self._end = self._tasks.run("end of input", self._say_end())
 
@@ -192,7 +192,7 @@ class Attachment:
                 await queue.put(b"")
 
     def resize(self, columns: int, rows: int) -> None:
-        """A size that does not fit into the socket now is dropped: a newer one will come."""
+        """Send a terminal size. It is dropped if the socket is full, as a newer one will follow."""
         payload = struct.pack("!HH", columns & 0xFFFF, rows & 0xFFFF)
         with contextlib.suppress(OSError):
             self._connection.send(attachments.message(attachments.RESIZE, payload))
@@ -211,10 +211,10 @@ class Attachment:
 
 
 def attach(folder: str, wanted: StreamOptions) -> Attachment:
-    """Raises RuntimeFailure if the container takes nobody any more."""
+    """Attach to a container. Raises RuntimeFailure if it no longer accepts clients."""
     connection = socket.socket(socket.AF_UNIX)
     directory = os.open(folder, os.O_PATH | os.O_DIRECTORY)
-    try:  # the whole path may be longer than an address can be
+    try:  # The full path may exceed the limit for socket addresses.
         connection.connect(f"/proc/self/fd/{directory}/{attachments.SOCKET}")
         connection.setblocking(False)
         return Attachment(connection, wanted)

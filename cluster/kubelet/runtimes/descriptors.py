@@ -1,4 +1,4 @@
-"""Reading and writing of pipes, terminals and sockets, only when somebody wants to."""
+"""Asynchronous reads and writes on pipes, terminals and sockets, with backpressure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _DRAIN_S = 0.5
 
 
 class Source:
-    """Nothing is read before it is asked for, so whoever writes is stopped by a slow reader."""
+    """Reads only on demand, so a slow reader blocks the writer."""
 
     def __init__(self, descriptor: int) -> None:
         os.set_blocking(descriptor, False)
@@ -21,7 +21,7 @@ class Source:
         self._ending: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def read(self) -> bytes:
-        """What there is; b"" at the end."""
+        """Return the available data, or b"" at the end."""
         while True:
             try:
                 return os.read(self._descriptor, READ_SIZE_BYTES)
@@ -29,12 +29,12 @@ class Source:
                 if not await self._wait():
                     return b""
             except OSError as error:
-                if error.errno == errno.EIO:  # the last process has left the terminal
+                if error.errno == errno.EIO:  # The last process has closed the terminal.
                     return b""
                 raise
 
     async def _wait(self) -> bool:
-        """Until there is more; False if there will be none."""
+        """Wait for more data. Return False if there will be none."""
         ready = _ready(asyncio.get_running_loop().add_reader, self._descriptor)
         try:
             await asyncio.wait([ready, self._ending], return_when=asyncio.FIRST_COMPLETED)
@@ -45,7 +45,7 @@ class Source:
             asyncio.get_running_loop().remove_reader(self._descriptor)
 
     def finish_soon(self) -> None:
-        """The writer has ended: what children of it may still write is not waited for."""
+        """Stop waiting for output after the writer has exited, even if its children remain."""
         if not self._ending.done():
             self._ending.set_result(None)
 
@@ -60,7 +60,7 @@ class Sink:
         self._closed = False
 
     async def write(self, data: bytes) -> None:
-        """Waits for the reader. Raises ConnectionError (BrokenPipeError) if it is gone."""
+        """Write data, waiting for the reader. Raises BrokenPipeError if it is gone."""
         view = memoryview(data)
         while view and not self._closed:
             try:
@@ -84,7 +84,7 @@ class Sink:
 
 
 async def readable(descriptor: int) -> None:
-    """Until there is something to read."""
+    """Wait until a descriptor is readable."""
     try:
         await _ready(asyncio.get_running_loop().add_reader, descriptor)
     finally:

@@ -1,4 +1,4 @@
-"""What is mounted on this machine."""
+"""Reads the host's mount table."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _unescape(text: str) -> str:
 
 
 def mounts() -> Iterator[tuple[str, str]]:
-    """(mount point, file system type) of this mount namespace, in mount order."""
+    """Yield (mount point, file system type) for this mount namespace, in mount order."""
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
         for line in file:
             before, _, after = line.partition(" - ")
@@ -46,9 +46,9 @@ def mounts() -> Iterator[tuple[str, str]]:
 
 
 def real() -> list[str]:
-    """Where real file systems are mounted below `/`: no overlay over a folder above has them.
+    """Return the mount points of real file systems below `/`, which an overlay would miss.
 
-    tmpfs and the kernel's own are left out.
+    tmpfs and kernel file systems are excluded.
     """
     found = {point for point, kind in mounts() if point != "/" and kind not in _PSEUDO}
     return sorted(found)[:_MOUNTS_MAX]

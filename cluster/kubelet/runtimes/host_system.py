@@ -1,7 +1,8 @@
-"""The part of the machine's system that containers without an image see.
+"""Selects the host files that containers without an image can see.
 
-Programs, libraries and settings are there, and the Python that runs raykube. What only its owner
-may read is not, and neither are homes, clusters, /var, /run, /tmp and whatever else lies beside.
+They see programs, libraries, configuration and the Python that runs raykube. They do not see files
+that only their owner may read, home directories, cluster directories, /var, /run, /tmp or any other
+top-level directory.
 """
 
 from __future__ import annotations
@@ -18,23 +19,23 @@ from cluster.kubelet.runtimes import host_mounts
 
 _SYSTEM = ("usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "etc", "opt", "nix", "gnu")
 _DEPTHS = {"/etc": 8, "/opt": 2, "/usr/local": 2}
-"""How deep to look for files that others may not read. /usr has none."""
+"""How deep to search for files that are not world-readable. /usr has none."""
 _ENTRIES_MAX = 20_000
 KNOWN_S = 60.0
 """How long the list of hidden files is cached."""
 _FIRST_UID = 1000
-"""Of people; the homes of a system's own users are folders of programs."""
+"""The first UID of human users. The homes of system users are program directories."""
 
 
 class HostSystem:
-    """`private`: folders that are not to be seen, wherever they are."""
+    """The visible host files. The directories in `private` are always hidden."""
 
     def __init__(self, private: Iterable[str]) -> None:
         self._private = list(private)
         self._known: tuple[float, dict[str, Any]] = (-KNOWN_S, {})
 
     def record(self) -> dict[str, Any]:
-        """For the helper `host_root`. Blocking."""
+        """Return the cached selection for the `host_root` helper. Blocking."""
         looked_s, known = self._known
         if time.monotonic() - looked_s >= KNOWN_S:
             known = _look(self._private)
@@ -74,7 +75,7 @@ def _homes() -> set[str]:
 
 
 def _closed(top: str, depth: int) -> Iterator[str]:
-    """Files that only their owner and group may read."""
+    """Yield the files that only their owner and group may read."""
     left, folders = _ENTRIES_MAX, [(top, depth)]
     while folders and left > 0:
         folder, depth = folders.pop()
@@ -88,7 +89,7 @@ def _closed(top: str, depth: int) -> Iterator[str]:
                 yield entry.path
             elif is_folder and depth > 1:
                 folders.append((entry.path, depth - 1))
-    yield from (folder for folder, _ in folders)  # never looked into: not to be seen
+    yield from (folder for folder, _ in folders)  # Hide what was not searched.
 
 
 def _entries(folder: str) -> list[os.DirEntry[str]]:
@@ -100,7 +101,7 @@ def _entries(folder: str) -> list[os.DirEntry[str]]:
 
 
 def _python(folders: list[str]) -> list[str]:
-    """Where this interpreter and its packages are, if not in the system; never a whole home."""
+    """Return this interpreter's directories outside the system, but never a whole home."""
     found = {os.path.realpath(path) for path in (sys.prefix, sys.base_prefix, sys.exec_prefix)}
     found |= {sys.prefix, sys.base_prefix}
     homes = _homes()

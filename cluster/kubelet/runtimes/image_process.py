@@ -1,4 +1,4 @@
-"""Command, environment, user and folder of a container: the image's, unless the pod overrides."""
+"""Merges a container's command, environment, user and working directory with its image's."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def of(spec: ContainerSpec, image: Prepared | None) -> dict[str, Any]:
-    """The part of a container's record that an image decides; None: it has the host's files.
+    """Return the image-dependent part of a container's record. Raises RuntimeFailure.
 
-    Raises RuntimeFailure.
+    `image` is None for a container that runs on the host's files.
     """
     refuse_root(spec, image.config.user.partition(":")[0] if image is not None else "")
     if image is None:
@@ -41,7 +41,7 @@ def of(spec: ContainerSpec, image: Prepared | None) -> dict[str, Any]:
 
 
 def stop_signal(name: str) -> int:
-    """Of an image's STOPSIGNAL: SIGQUIT, QUIT, 3 or SIGRTMIN+3. What is none is SIGTERM."""
+    """Parse a STOPSIGNAL such as SIGQUIT, QUIT, 3 or SIGRTMIN+3. The default is SIGTERM."""
     if name.isdecimal():
         return int(name) if int(name) in signal.valid_signals() else signal.SIGTERM
     word, _, offset = name.upper().removeprefix("SIG").partition("+")

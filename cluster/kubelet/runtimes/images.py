@@ -1,4 +1,4 @@
-"""The images of a node, as the kubelet sees them: whatever holds and unpacks them."""
+"""The kubelet's interface to a node's images, independent of the runtime."""
 
 from __future__ import annotations
 
@@ -8,46 +8,46 @@ from typing import Protocol
 
 
 class PullFailed(Exception):
-    """The image could not be had; the message is for events and statuses."""
+    """An image could not be pulled. The message goes into events and statuses."""
 
 
 @dataclass(frozen=True)
 class Image:
-    """An image that is here. `id` names it on this node, for good."""
+    """An image that is present. `id` identifies it on this node."""
 
     id: str
     tags: Sequence[str] = ()
-    """Names with tags, in full (docker.io/library/busybox:1)."""
+    """Full names with tags, such as docker.io/library/busybox:1."""
     digests: Sequence[str] = ()
-    """Names with digests (docker.io/library/busybox@sha256:...)."""
+    """Full names with digests, such as docker.io/library/busybox@sha256:..."""
     size_bytes: int = 0
     uid: int | None = None
-    """Of its user, where that is a number."""
+    """The image's user, if it is numeric."""
     username: str = ""
     pinned: bool = False
-    """Not to be removed to gain room."""
+    """Whether the image is exempt from garbage collection."""
     loaded: bool = False
-    """Put here by the cluster's owner, for all pods."""
+    """Whether an administrator loaded the image, which lets all pods use it."""
 
     @property
     def user(self) -> str:
-        """Name or number; root where the image says nothing."""
+        """The user's name or ID. The default is root."""
         return self.username or str(self.uid or 0)
 
     @property
     def reference(self) -> str:
-        """What a container's status tells as imageID."""
+        """The value for a container status's imageID."""
         return self.digests[0] if self.digests else self.id
 
 
 HOST_IMAGE = Image("host://rootfs")
-"""The machine's own files, where containers may run on them."""
+"""The host's own files, used in place of an image."""
 HOST_NAME = "raykube.dev/host-files"
-"""How a pod asks for them: no registry has this image."""
+"""The image name with which a pod requests the host's files. No registry has it."""
 
 
 class Unreachable(PullFailed):
-    """The registry cannot be reached. `instead`: the image that a container may use meanwhile."""
+    """The registry is unreachable. `instead` is an image that a container may use meanwhile."""
 
     def __init__(self, message: str, instead: Image | None = None) -> None:
         super().__init__(message)
@@ -56,7 +56,7 @@ class Unreachable(PullFailed):
 
 @dataclass(frozen=True)
 class Credentials:
-    """For a registry: a name and password, or a token. Never shown."""
+    """Registry credentials: a user name and password, or a token. They are never logged."""
 
     username: str = field(default="", repr=False)
     password: str = field(default="", repr=False)
@@ -65,22 +65,22 @@ class Credentials:
 
 
 class ImageService(Protocol):
-    """References are what pods name: with tag, with digest or with neither (then `latest`)."""
+    """A store of images. A reference has a tag, a digest or neither, which means `latest`."""
 
     async def find(self, reference: str) -> Image | None:
-        """The image, if it is here. Raises PullFailed for what cannot be a reference."""
+        """Return an image if it is present. Raises PullFailed for an invalid reference."""
         ...
 
     async def pull(self, reference: str, credentials: Credentials | None) -> Image:
-        """Fetch it from its registry. Raises PullFailed, Unreachable."""
+        """Pull an image from its registry. Raises PullFailed or Unreachable."""
         ...
 
     async def list(self) -> list[Image]: ...
 
     async def remove(self, image_id: str) -> None:
-        """With all its names. Containers that run on it go on."""
+        """Remove an image with all its names. Containers that use it keep running."""
         ...
 
     async def in_use(self) -> set[str]:
-        """Ids of the images of all containers that are here, ended ones too."""
+        """Return the IDs of the images of all containers, including exited ones."""
         ...

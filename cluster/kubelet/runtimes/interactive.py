@@ -1,4 +1,4 @@
-"""The interface of runtimes for exec and attach."""
+"""The runtime interface for exec and attach."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PIECES_MAX = 4
 
 @dataclass(frozen=True)
 class StreamOptions:
-    """Which streams a client wants. With a terminal there is no separate standard error."""
+    """The streams that a client requests. With a terminal there is no separate stderr."""
 
     stdin: bool = False
     stdout: bool = False
@@ -24,13 +24,12 @@ class StreamOptions:
 
 class Output(Protocol):
     async def read(self) -> bytes:
-        """b"" at the end."""
+        """Return output, or b"" at the end."""
         ...
 
 
 class Pieces:
-    """What one stream of a container has said, as it was handed over; a slow reader stops the
-    writer."""
+    """A bounded queue for one output stream. A slow reader blocks the writer."""
 
     def __init__(self) -> None:
         self._pieces: asyncio.Queue[bytes] = asyncio.Queue(_PIECES_MAX)
@@ -44,22 +43,22 @@ class Pieces:
         return data
 
     async def put(self, data: bytes) -> None:
-        """b"" is the end."""
+        """Add output. b"" marks the end."""
         await self._pieces.put(data)
 
 
 class Input(Protocol):
     async def write(self, data: bytes) -> None:
-        """Waits for the reader. Raises ConnectionError if there is none any more."""
+        """Write input, waiting for the reader. Raises ConnectionError if it is gone."""
         ...
 
     def close(self) -> None:
-        """Nothing more comes. What that means to the process is the runtime's matter."""
+        """Close the input. The runtime decides whether the process sees EOF."""
         ...
 
 
 class Running(Protocol):
-    """A command in a container, or its main process as seen by somebody attached."""
+    """A command in a container, or the container's main process when attached."""
 
     @property
     def stdin(self) -> Input | None: ...
@@ -73,20 +72,20 @@ class Running(Protocol):
     def resize(self, columns: int, rows: int) -> None: ...
 
     async def wait(self) -> int:
-        """The exit code; 0 at the end of what was attached to. Output may still be unread.
+        """Return the exit code, which is 0 for attach. Some output may still be unread.
 
-        Raises RuntimeFailure if the command could not be run after all.
+        Raises RuntimeFailure if the command could not be run.
         """
         ...
 
     async def close(self) -> None:
-        """Let go. A command that still runs is killed, with all of its session."""
+        """Release the streams. A running command is killed with its whole session."""
         ...
 
 
 @runtime_checkable
 class Interactive(Protocol):
-    """A runtime that has these. `open` and `attach` raise RuntimeFailure."""
+    """A runtime that supports exec and attach. `open` and `attach` raise RuntimeFailure."""
 
     async def open(
         self, container_id: str, command: Sequence[str], wanted: StreamOptions
@@ -95,7 +94,7 @@ class Interactive(Protocol):
         ...
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> Running:
-        """The streams of the container's own process."""
+        """Attach to the streams of a container's main process."""
         ...
 
     async def exec(

@@ -1,8 +1,8 @@
-"""The levels of isolation of the process runtime, and the warning that goes with the weakest.
+"""The isolation levels of the process runtime, and the warning for the weakest level.
 
 - "root": a container has namespaces and a root file system of its own.
-- "user": the same, inside a user namespace; all its users are one user of the machine.
-- "plain": a container has a session, a folder and an environment of its own, and nothing else.
+- "user": the same, inside a user namespace; all its users map to one host user.
+- "plain": a container has only its own session, directory and environment.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def capabilities_of(spec: ContainerSpec) -> frozenset[str]:
 
 
 def refuse_what_is_not_there(spec: ContainerSpec, *, own_network: bool) -> None:
-    """Raises RuntimeFailure for settings that this runtime would have to ignore."""
+    """Raise RuntimeFailure for settings that this runtime would have to ignore."""
     kept = sysctl.IPC + sysctl.NETWORK if own_network else sysctl.IPC
     for name in spec.sandbox.sysctls if spec.sandbox else ():
         if not name.startswith(kept):

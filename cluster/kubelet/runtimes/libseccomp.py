@@ -1,4 +1,4 @@
-"""Filters of system calls by libseccomp, which knows their numbers on every architecture."""
+"""Builds seccomp filters with libseccomp, which knows the call numbers of all architectures."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any
 from actors import syscalls
 
 Comparison = tuple[int, int, int, int]
-"""Index of an argument, operator (`OPERATORS`), one or two values."""
+"""(argument index, operator from `OPERATORS`, first value, second value)"""
 
 OPERATORS = {
     "SCMP_CMP_NE": 1,
@@ -37,7 +37,7 @@ class _Compare(ctypes.Structure):
 
 @cache
 def _library() -> Any:
-    """Raises OSError where it is not installed."""
+    """Load libseccomp. Raises OSError if it is not installed."""
     try:
         found = ctypes.CDLL("libseccomp.so.2", use_errno=True)
     except OSError as error:
@@ -48,13 +48,13 @@ def _library() -> Any:
 
 
 def number_of(call: str) -> int | None:
-    """On this machine; negative for calls of other architectures, None if nobody knows it."""
+    """Return a call's number: negative if it is for other architectures, or None if unknown."""
     found: int = _library().seccomp_syscall_resolve_name(call.encode())
     return None if found == _UNKNOWN else found
 
 
 class Filter:
-    """In the making; `default` is what happens to calls that no rule is about."""
+    """A filter under construction. `default` is the action for calls without a rule."""
 
     def __init__(self, default: int) -> None:
         self._library = _library()
@@ -69,7 +69,7 @@ class Filter:
         self._library.seccomp_release(self._filter)
 
     def add_architecture(self, name: str) -> None:
-        """Beside this machine's own. Raises ValueError."""
+        """Add an architecture besides the native one. Raises ValueError."""
         token = ctypes.c_uint32(self._library.seccomp_arch_resolve_name(name.encode()))
         if not token.value:
             raise ValueError(f"string {name} is not a valid arch for seccomp")
@@ -86,7 +86,7 @@ class Filter:
         _check(code, f"rule for call {call}")
 
     def program(self) -> bytes:
-        """As the kernel takes it."""
+        """Export the BPF program for the kernel."""
         descriptor = syscalls.memfd_create("seccomp")
         try:
             _check(self._library.seccomp_export_bpf(self._filter, descriptor), "export")

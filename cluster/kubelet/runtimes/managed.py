@@ -1,4 +1,4 @@
-"""What the runtimes have in common whose containers are a daemon's: containerd, CRI-O, Docker."""
+"""The base of the runtimes whose containers belong to a daemon: containerd, CRI-O and Docker."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.kubelet.runtimes.images import Image, ImageService, PullFailed
 
 
 class ManagedRuntime:
-    """Base of them. `_known` is what the daemon has last said of each container."""
+    """Base class. `_known` holds the daemon's last reported state of each container."""
 
     images: ImageService
 
@@ -37,7 +37,7 @@ class ManagedRuntime:
         self._known[container_id] = replace(self._known[container_id], message=message)
 
     def _learn(self, old: Container | None, new: Container) -> Container:
-        """Keep the message that it was annotated with, and report a change."""
+        """Store a container's state, keeping its termination message, and report any change."""
         if old is not None and old.message and not new.message:
             new = replace(new, message=old.message)
         self._known[new.container_id] = new
@@ -46,7 +46,7 @@ class ManagedRuntime:
         return new
 
     def _lost(self, container: Container) -> Container:
-        """One that the daemon does not know any more; what had ended stays as it was."""
+        """Mark a running container that the daemon no longer knows as exited."""
         if not container.running:
             return container
         return replace(
@@ -59,7 +59,7 @@ class ManagedRuntime:
         )
 
     async def _image(self, reference: str) -> Image:
-        """It was pulled, if it had to be, before anybody asked for a container of it."""
+        """Look up a container's image, which the kubelet has already pulled."""
         try:
             found = await self.images.find(reference)
         except PullFailed as error:

@@ -51,7 +51,7 @@ def shared_memory(data_dir: str, sandbox: PodSandbox) -> str:
 
 
 def remove(data_dir: str, uid: str) -> None:
-    """Raises OSError."""
+    """Release a pod's IPC namespace and its /dev/shm. Raises OSError."""
     namespaces.release(os.path.join(_folder(data_dir, uid), "ipc"))
     shm = os.path.join(_folder(data_dir, uid), "shm")
     while os.path.ismount(shm):

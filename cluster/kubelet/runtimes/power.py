@@ -1,4 +1,4 @@
-"""A node that loses its power: its kubelet ends, and everything that it has started."""
+"""Simulates a node's power loss by killing its kubelet and everything that it started."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from cluster.kubelet.runtimes import reap
 
 
 def cut(folder: str, node: str, hold_s: float = 0.0) -> int:
-    """On the node's own machine; `folder` is the cluster's. Returns the pid that the kubelet had.
+    """Cut the power of a node on this host, and return its kubelet's PID. Raises ActorError.
 
-    Raises ActorError.
+    `folder` is the cluster's directory.
     """
     pid: int = control.call(folder, {"verb": "kill", "name": node, "hold_s": hold_s})
     function = f"{reap.__name__}:{reap.power_off.__name__}"

@@ -69,7 +69,7 @@ _PROBE = "! test -w /probe/shm"
 
 
 class ProcessRuntime:
-    """See `base.Runtime`. `isolation` is found out at start: "root" or "plain"."""
+    """Implements `base.Runtime`. `isolation` is detected at start: "root" or "plain"."""
 
     name = "process"
     problem = ""
@@ -105,7 +105,7 @@ class ProcessRuntime:
         self.strict_groups = True
         self.isolation = "plain"
         self._own_users = False
-        """Whether containers can have a user namespace where there is no root."""
+        """Whether containers can get a user namespace on a node without root."""
         self._log_limits = (log_size_bytes_max, log_files_max)
         self._host = HostSystem([self.data_dir, *private])
         self._folders: dict[str, str] = {}
@@ -140,7 +140,7 @@ class ProcessRuntime:
 
     @property
     def _is_apart(self) -> bool:
-        """Whether containers have files of their own."""
+        """Whether containers have their own file system."""
         return self.isolation == "root" or self._own_users
 
     @property
@@ -225,7 +225,7 @@ class ProcessRuntime:
         return [found for found in self._all(pod_uid) if found.name != HOLDER]
 
     def _all(self, pod_uid: str) -> list[Container]:
-        """With what holds the pod's processes together."""
+        """Return a pod's containers, including the one that holds its PID namespace."""
         return [self._known[container_id] for container_id in self._by_pod.get(pod_uid, ())]
 
     def annotate(self, container_id: str, message: str) -> None:
@@ -310,7 +310,7 @@ class ProcessRuntime:
         isolation.refuse_what_is_not_there(spec, own_network=bool(self.network(spec.pod_uid)))
         image = await self._prepare(spec)
         if image is None and spec.name != HOLDER and spec.sandbox and spec.sandbox.first_user:
-            text = "hostUsers: false needs an image: the machine's own files have its users"
+            text = "hostUsers: false needs an image: the host's files belong to the host's users"
             raise RuntimeFailure("CreateContainerError", text)
         try:
             return await self._run(spec, image)
@@ -319,7 +319,7 @@ class ProcessRuntime:
                 os.close(image.lock)
 
     async def _prepare(self, spec: ContainerSpec) -> Prepared | None:
-        """What it is to run on; None for the host's files. Raises RuntimeFailure."""
+        """Prepare a container's image, or return None for host files. Raises RuntimeFailure."""
         if self._images is None or not spec.image:
             return None
         try:
@@ -332,7 +332,7 @@ class ProcessRuntime:
         return found
 
     def _isolation_for(self, spec: ContainerSpec) -> str:
-        """Raises RuntimeFailure for users that this node cannot give."""
+        """Choose the isolation. Raises RuntimeFailure for users that this node cannot provide."""
         if self._own_users and self.isolation == "plain":
             return "user"
         if (spec.uid is not None or spec.gid is not None) and os.geteuid() != 0:
@@ -435,7 +435,7 @@ class ProcessRuntime:
         return container
 
     async def _launch(self, folder: str) -> str:
-        """Returns "" or why the program could not be started."""
+        """Start a container's program. Return the error, or "" on success."""
         error = await self._launcher.launch(folder)
         if error:
             await self._gone(folder)
@@ -443,7 +443,7 @@ class ProcessRuntime:
         return error
 
     async def _gone(self, folder: str, timeout_s: float = _KILL_TIMEOUT_S) -> None:
-        """The shim ends right after its report: this only waits for the record of the end."""
+        """Wait for the shim to write its exit record, which follows its report immediately."""
         process = records.process_of(folder)
         for _ in range(int(timeout_s / 0.005)):
             if process is None or not process.is_alive():
@@ -468,7 +468,7 @@ class ProcessRuntime:
             self._ended[container_id].set()
 
     def _keep_image(self, container_id: str, path: str) -> None:
-        """An ended container's too, since it may be started again: see `images.roots`."""
+        """Lock a container's image, even after it exits, as it may restart. See `images.roots`."""
         if path and container_id not in self._locks:
             with contextlib.suppress(OSError):
                 lock = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -480,7 +480,7 @@ class ProcessRuntime:
             os.close(lock)
 
     def _watch(self, container_id: str, folder: str) -> None:
-        """A pid file descriptor is readable when the shim has ended: no polling."""
+        """Watch for the shim's exit through a pidfd, without polling."""
         process = records.process_of(folder)
         assert process is not None
         try:
@@ -489,7 +489,7 @@ class ProcessRuntime:
             self._on_end(container_id)
             return
         self._watched[container_id] = descriptor
-        if not process.is_alive():  # checked after opening, so the pid cannot be another's
+        if not process.is_alive():  # Checked after opening, so the PID cannot have been reused.
             self._on_end(container_id)
             return
         asyncio.get_running_loop().add_reader(descriptor, self._on_end, container_id)
@@ -546,7 +546,7 @@ class ProcessRuntime:
             await self.wait(container_id, _KILL_TIMEOUT_S)
 
     def _send(self, container_id: str, number: int) -> None:
-        """Through the pid descriptor, which names the process for certain."""
+        """Send a signal through the pidfd, which cannot reach another process."""
         descriptor = self._watched.get(container_id)
         if descriptor is not None:
             with contextlib.suppress(ProcessLookupError):
@@ -577,7 +577,7 @@ class ProcessRuntime:
         return commands.attach(self._folder(container_id), wanted)
 
     def _folder(self, container_id: str) -> str:
-        """Of a container that runs."""
+        """Return the directory of a running container. Raises RuntimeFailure."""
         container = self._known.get(container_id)
         if container is None or not container.running:
             raise RuntimeFailure("NotRunning", "the container is not running")
@@ -592,8 +592,11 @@ class ProcessRuntime:
         await asyncio.to_thread(records.remove_tree, self._folders.pop(container_id))
 
     def _remove_group(self, container_id: str) -> None:
-        """A process that entered it and is still there keeps it, but not its limits: the pod could
-        not get smaller ones. Then it goes with the pod's."""
+        """Remove a container's cgroup.
+
+        If an exec process still holds it, its limits are lifted so that the pod's can shrink, and
+        it is removed with the pod's cgroup.
+        """
         path = self._group_of.pop(container_id, "")
         if self._groups is None or not path:
             return
@@ -610,7 +613,7 @@ class ProcessRuntime:
 
     async def remove_pod(self, pod_uid: str) -> None:
         for container_id in list(self._by_pod.get(pod_uid, ())):
-            if self._known[container_id].running:  # what held the pod together
+            if self._known[container_id].running:  # The holder of the pod's namespaces.
                 await self.kill(container_id)
             await self.remove(container_id)
         self._by_pod.pop(pod_uid, None)

@@ -1,7 +1,7 @@
-"""CPU and memory usage of containers, from their control groups, else from /proc.
+"""Measures containers' CPU and memory usage from their cgroups, or else from /proc.
 
-Without control groups it adds up the descendants of the container's shim, those that have ended
-included. Processes started by exec are no descendants and are not counted.
+Without cgroups, it sums the descendants of the container's shim, including exited ones. Processes
+started by exec are not descendants and are not counted.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from cluster.kubelet.runtimes.base import Usage
 _TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _PROCESSES_MAX = 4096
-"""Count this many processes of a container at most."""
+"""The maximum number of processes to count per container."""
 
 
 @dataclass(frozen=True)
 class _Process:
-    """Of one entry of /proc. Ticks of reaped children are in `reaped_ticks`."""
+    """One process in /proc. `reaped_ticks` is the CPU time of its reaped children."""
 
     own_ticks: int
     reaped_ticks: int
@@ -35,7 +35,7 @@ class _Process:
 def of_groups(
     tree: Tree | None, paths: Mapping[str, str], container_ids: Iterable[str]
 ) -> dict[str, Usage]:
-    """Of the containers that have a control group: exact, with what has entered them."""
+    """Return the exact usage of containers with a cgroup, including exec processes."""
     found = {}
     for container_id in container_ids:
         path = paths.get(container_id, "")
@@ -46,7 +46,7 @@ def of_groups(
 
 
 def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
-    """By container id; without those that have ended meanwhile. `folders`: see `records`."""
+    """Return usage by container ID, skipping exited ones. For `folders`, see `records`."""
     found = {}
     for container_id, folder in folders.items():
         shim = records.process_of(folder)
@@ -56,7 +56,7 @@ def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
 
 
 def of_tree(shim: int) -> Usage:
-    """All below this process. Pages that processes share count once, as far as /proc tells."""
+    """Sum the usage of a shim's descendants, counting shared pages once as far as possible."""
     parts = [part for pid in _below(shim) if (part := _read(pid)) is not None]
     top = _read(shim)
     ticks = sum(p.own_ticks + p.reaped_ticks for p in parts) + (top.reaped_ticks if top else 0)
@@ -83,17 +83,17 @@ def _below(root: int) -> list[int]:
 
 
 def _children(pid: int) -> Iterator[int]:
-    """Of all its threads."""
+    """Yield the children of all threads of a process."""
     try:
         for thread in os.listdir(f"/proc/{pid}/task"):
             with open(f"/proc/{pid}/task/{thread}/children", "rb") as file:
                 yield from map(int, file.read().split())
-    except OSError:  # it has ended meanwhile
+    except OSError:  # It has exited in the meantime.
         return
 
 
 def _read(pid: int) -> _Process | None:
-    """None if it is gone."""
+    """Read a process's usage, or return None if it is gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             stat = file.read().rpartition(b")")[2].split()

@@ -1,6 +1,6 @@
-"""Ends everything that a node has started, for `raykube down` and simulated power cuts.
+"""Stops everything that a node has started, for `raykube down` and simulated power cuts.
 
-Works from the records on disk alone, so it needs no kubelet and may be run twice.
+It uses only the records on disk, so it needs no kubelet and is idempotent.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from cluster.kubelet.volumes import local_store
 _DEATH_TIMEOUT_S = 10.0
 _KILLERS = 16
 CONTAINER_MANAGER = "container-manager.json"
-"""In a node's folder: where the container runtime of its pods is."""
+"""The file in a node's directory that names its container runtime's endpoint."""
 
 
 @dataclass(frozen=True)
@@ -35,10 +35,10 @@ class Reaped:
 
 
 class Reaper(Protocol):
-    """The pods of a node in a container runtime. Raises OSError if that does not answer."""
+    """Stops a node's pods in a container runtime. Raises OSError if that does not respond."""
 
     def stop_all(self) -> int:
-        """SIGKILL to all that runs; how many containers did."""
+        """Kill all running containers and return their number."""
         ...
 
     def remove_all(self) -> int: ...
@@ -47,10 +47,10 @@ class Reaper(Protocol):
 
 
 def reap(data_dir: str) -> Reaped:
-    """Kill every process of the node, unmount what is under `data_dir`, remove its pods' folders.
+    """Kill the node's processes, unmount everything in `data_dir` and remove its pod files.
 
-    Raises TimeoutError if a process outlives SIGKILL by 10 s, OSError if the pods are in a
-    container runtime that does not answer.
+    Raises TimeoutError if a process survives SIGKILL for 10 s, or OSError if the container runtime
+    does not respond.
     """
     data_dir = os.path.abspath(data_dir)
     _thaw(data_dir)
@@ -65,10 +65,10 @@ def reap(data_dir: str) -> Reaped:
 
 
 def halt(data_dir: str, grace_s: float) -> int:
-    """End the node's processes and mounts as a machine does that shuts down.
+    """Stop the node's processes and mounts like a host shutdown. Raises like `reap`.
 
-    Programs get SIGTERM, and SIGKILL after `grace_s`. Records, logs and volumes stay, so that the
-    next kubelet finds what a restarted machine would show it. Raises as `reap`.
+    Programs get SIGTERM, and SIGKILL after `grace_s`. Records, logs and volumes are kept, so the
+    next kubelet sees the same state as after a reboot.
     """
     data_dir = os.path.abspath(data_dir)
     terminate([data_dir], grace_s)
@@ -110,7 +110,7 @@ def _remove_groups(data_dir: str) -> None:
 
 
 def power_off(data_dir: str) -> int:
-    """SIGKILL to every process of the node, as if its machine died; records and files stay."""
+    """Kill all processes of the node as if its host had died. Records and files are kept."""
     data_dir = os.path.abspath(data_dir)
     node_network.forget_tables(data_dir)
     _thaw(data_dir)
@@ -124,7 +124,7 @@ def _thaw(data_dir: str) -> None:
 
 
 def _managed(data_dir: str, *, remove: bool) -> int:
-    """End what runs in a container runtime, if the node has one."""
+    """Stop the node's containers in its container runtime, if it has one."""
     path = os.path.join(data_dir, CONTAINER_MANAGER)
     if not os.path.exists(path):
         return 0
@@ -151,7 +151,7 @@ def _reaper(runtime: str, data_dir: str, endpoint: str) -> Reaper:
 
 
 def record(data_dir: str, runtime: str, endpoint: str) -> None:
-    """Where the pods of a node will be, before the first one is made."""
+    """Record the node's container runtime before the first pod is created."""
     with open(os.path.join(data_dir, CONTAINER_MANAGER), "w", encoding="utf-8") as file:
         json.dump({"runtime": runtime, "endpoint": endpoint}, file)
 
@@ -196,7 +196,7 @@ def _family(pid: int) -> list[records.Process]:
 
 
 def _marked_processes(data_dir: str) -> list[records.Process]:
-    """Plain-mode processes that lost their shim are known by their environment."""
+    """Find plain-mode processes that have lost their shim, by their environment."""
     marker = b"RAYKUBE_MOUNTS=" + os.fsencode(data_dir) + b"/"
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):

@@ -1,4 +1,4 @@
-"""Records of containers on disk: written, read and removed.
+"""Reads, writes and removes the container records on disk.
 
 `DATA/pods/UID/containers/NAME/ATTEMPT/` is a bundle (`helpers.bundle`). The kubelet also writes
 `user.json` there. The shim writes `process.json` for itself, `init.json` for the container's first
@@ -25,7 +25,7 @@ UNKNOWN = "ContainerStatusUnknown"
 
 @dataclass(frozen=True)
 class Process:
-    """A process named for good: a pid alone may have been given to another since."""
+    """A process's PID and start time. A PID alone may have been reused."""
 
     pid: int
     start_ticks: int
@@ -43,12 +43,12 @@ def folder_of(data_dir: str, pod_uid: str, name: str, attempt: int) -> str:
 
 
 def pod_uids(data_dir: str) -> list[str]:
-    """The pods that have a folder on this node, with containers in it or not."""
+    """Return the UIDs of the pods with a directory on this node, even without containers."""
     return _names(os.path.join(data_dir, "pods"))
 
 
 def folders(data_dir: str) -> Iterator[str]:
-    """Every container folder under a node's data folder, attempts in order."""
+    """Yield every container directory of a node, with attempts in order."""
     pods = os.path.join(data_dir, "pods")
     for uid in _names(pods):
         for name in _names(os.path.join(pods, uid, "containers")):
@@ -85,12 +85,12 @@ def init_of(folder: str) -> Process | None:
 
 
 def group_of(record: Mapping[str, Any]) -> str:
-    """The path of a container's control group in the node's tree, from its `spec.json`, or ""."""
+    """Return a container's cgroup path in the node's tree from its `spec.json`, or ""."""
     return str((record.get("cgroup") or {}).get("path", ""))
 
 
 def load(folder: str) -> Container | None:
-    """The container in a folder; None if it was never started."""
+    """Load the container in a directory, or return None if it was never started."""
     spec, process = read_json(folder, "spec.json"), read_json(folder, "process.json")
     if spec is None or process is None:
         return None
@@ -112,16 +112,16 @@ def load(folder: str) -> Container | None:
 
 
 def _user_of(folder: str) -> User | None:
-    """None: the program has not begun, or did so before the launcher wrote this."""
+    """Read `user.json`. Return None if the program has not started or predates that file."""
     try:
         found = read_json(folder, "user.json")
-    except ValueError:  # it is still empty
+    except ValueError:  # The file is still empty.
         return None
     return User(found["uid"], found["gid"], tuple(found["groups"])) if found else None
 
 
 def _ended(container: Container, record: dict[str, Any] | None) -> Container:
-    if record is None:  # the shim itself was killed: nobody saw the end
+    if record is None:  # The shim was killed, so the exit was not recorded.
         return replace(
             container,
             running=False,
@@ -143,7 +143,7 @@ def _ended(container: Container, record: dict[str, Any] | None) -> Container:
 
 
 def remove_tree(path: str) -> None:
-    """Remove a folder, also where overlayfs left its work folder without permissions."""
+    """Remove a directory, including overlayfs work directories that have no permissions."""
 
     def make_accessible(function: Any, failed: str, _info: Any) -> None:
         if not os.path.lexists(failed):
@@ -153,7 +153,7 @@ def remove_tree(path: str) -> None:
             os.chmod(failed, stat.S_IRWXU)
         if function in (os.unlink, os.rmdir):
             function(failed)
-        else:  # it could not be looked into
+        else:  # It could not be listed.
             shutil.rmtree(failed, onerror=make_accessible)
 
     try:

@@ -128,7 +128,7 @@ def _architectures(profile: Object, machine: str) -> list[str]:
 
 
 def _holds(rule: Object, kept: Collection[str], machine: str) -> bool:
-    """Whether a rule is for this container and machine."""
+    """Whether a rule applies to this container and architecture."""
     wanted, unwanted = rule.get("includes") or {}, rule.get("excludes") or {}
     have = {f"CAP_{name}" for name in kept}
     here = _GO_ARCHITECTURES.get(machine, machine)
@@ -148,13 +148,13 @@ def _version(text: str) -> tuple[int, ...]:
 
 
 def _numbers(rule: Object) -> Iterator[int]:
-    """Calls that nobody knows here are passed over, as runc does."""
+    """Yield a rule's call numbers. As in runc, unknown calls are skipped."""
     found = (number_of(str(name)) for name in rule["names"])
     return (number for number in found if number is not None)
 
 
 def _alternatives(given: Iterable[Object]) -> list[list[Comparison]]:
-    """All conditions together; each for itself where several are about one argument."""
+    """Combine conditions with AND, or with OR if several concern the same argument."""
     found = [
         (int(a["index"]), OPERATORS[a["op"]], int(a["value"]), int(a.get("valueTwo") or 0))
         for a in given

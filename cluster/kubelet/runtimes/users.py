@@ -1,4 +1,4 @@
-"""The user of a container if the pod does not name one. Pure."""
+"""Checks the user of a container whose pod does not name one. Pure."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
 
 
 def refuse_root(spec: ContainerSpec, user: str) -> None:
-    """runAsNonRoot with nobody but the image to say who: in upstream's words."""
+    """Enforce runAsNonRoot for the image's user, with upstream's messages."""
     if not spec.must_not_be_root or spec.uid is not None:
         return
     if user and not user.isdecimal():

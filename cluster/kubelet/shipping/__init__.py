@@ -1,7 +1,8 @@
-"""Sends the logs of a node's pods, and what they and the node use, to a central place.
+"""Sends a node's pod logs and resource metrics to a central collector.
 
-Logs: `records` is pure, `positions` remembers how far each log was sent, `shipper` reads and sends.
-The logs on disk are the only buffer: what is rotated away before it could be sent is lost. What
-was sent when the node died may be sent twice.
-Metrics: `metrics` is pure, `metric_shipper` measures and sends. Both go through `posting`.
+Logs: `records` is pure, `positions` tracks how much of each log was sent, and `shipper` reads and
+sends. The log files are the only buffer, so entries that are rotated out before they are sent are
+lost. Entries in flight when the node crashes may be sent twice.
+
+Metrics: `metrics` is pure, and `metric_shipper` measures and sends. Both use `posting`.
 """

@@ -1,6 +1,7 @@
-"""Measures by period and posts each measurement until it was taken.
+"""Measures periodically, and posts each measurement until the collector accepts it.
 
-While nobody takes them they wait in memory; beyond a size the oldest are lost, and that is told.
+Unsent measurements are buffered in memory. When the buffer is full, the oldest are dropped and a
+warning is logged.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ PERIOD_S = 15.0
 
 
 def target(config: Mapping[str, Any]) -> Target:
-    """Of the setting `ship_metrics`. Raises ValueError."""
+    """Parse the `ship_metrics` setting. Raises ValueError."""
     return Target.of_config(config, "ship_metrics", metrics.FORMATS, PERIOD_S)
 
 
@@ -58,12 +59,12 @@ class MetricShipper:
         while True:
             try:
                 await self.measure()
-            except Exception:  # of whatever runtime; the next period may fare better
-                log.warning("what the node uses could not be measured", exc_info=True)
+            except Exception:  # Errors differ by runtime. The next period retries.
+                log.warning("failed to measure the node's usage", exc_info=True)
             await self._clock.sleep(self._period_s)
 
     async def measure(self) -> None:
-        """Puts one measurement with those that wait."""
+        """Take one measurement and add it to the buffer."""
         now = await self._measured()
         self._waiting.append(self._format.encode(exposition.shipped(now), now.at_s, self._node))
         lost = 0
@@ -71,11 +72,11 @@ class MetricShipper:
             self._waiting.popleft()
             lost += 1
         if lost:
-            log.warning("%d measurements were lost: nobody took them in time", lost)
+            log.warning("dropped %d measurements that could not be sent in time", lost)
         self._more.set()
 
     async def ship(self) -> bool:
-        """Sends the oldest measurement, once there is one. Raises OSError, TimeoutError."""
+        """Wait for a measurement and send the oldest. Raises OSError or TimeoutError."""
         await self._more.wait()
         body = self._waiting[0]
         try:
@@ -83,8 +84,8 @@ class MetricShipper:
         except PostRejected as error:
             if not error.is_final:
                 raise
-            log.warning("a measurement was refused and is not sent again: %s", error)
-        if self._waiting[0] is body:  # it may have been lost meanwhile
+            log.warning("dropped a measurement that the collector rejected: %s", error)
+        if self._waiting[0] is body:  # It may have been dropped in the meantime.
             self._waiting.popleft()
         if not self._waiting:
             self._more.clear()

@@ -1,4 +1,4 @@
-"""Metrics as OTLP's JSON, or as Prometheus' remote write wants them. Pure."""
+"""Encodes metrics as OTLP JSON or Prometheus remote write. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.kubelet.shipping import remote_write_pb2 as wire
 from cluster.kubelet.stats.exposition import Family
 
 JOB = "kubelet"
-"""As who measured it is known, beside the node's name."""
+"""The job name, which identifies the source together with the node's name."""
 
 _CUMULATIVE = 2
 """AGGREGATION_TEMPORALITY_CUMULATIVE"""
@@ -23,11 +23,11 @@ _CUMULATIVE = 2
 class Format:
     headers: Mapping[str, str]
     encode: Callable[[Iterable[Family], float, str], bytes]
-    """Of families that were measured at this time (wall seconds) on this node."""
+    """Encodes metric families, given the Unix time of the measurement and the node's name."""
 
 
 def otlp(families: Iterable[Family], at_s: float, node: str) -> bytes:
-    """ExportMetricsServiceRequest (opentelemetry-proto 1.x)."""
+    """Encode an ExportMetricsServiceRequest (opentelemetry-proto 1.x)."""
     who = {"service.name": JOB, "service.instance.id": node, "k8s.node.name": node}
     found = [_metric(family, str(int(at_s * 1e9))) for family in families]
     scope = {"scope": {"name": "raykube"}, "metrics": [each for each in found if each]}
@@ -54,7 +54,7 @@ def _attributes(labels: Mapping[str, str]) -> list[dict[str, Any]]:
 
 
 def remote_write(families: Iterable[Family], at_s: float, node: str) -> bytes:
-    """WriteRequest, compressed by snappy."""
+    """Encode a WriteRequest, compressed with snappy."""
     request = wire.WriteRequest()
     kinds = {"counter": wire.MetricMetadata.COUNTER, "gauge": wire.MetricMetadata.GAUGE}
     for family in families:
@@ -65,7 +65,7 @@ def remote_write(families: Iterable[Family], at_s: float, node: str) -> bytes:
             all_of = {**labels, "__name__": family.name, "job": JOB, "instance": node, "node": node}
             series = request.timeseries.add()
             for key in sorted(all_of):
-                if all_of[key]:  # an empty label is none
+                if all_of[key]:  # An empty label counts as absent.
                     series.labels.add(name=key, value=all_of[key])
             series.samples.add(value=value, timestamp=int(at_s * 1000))
     return bytes(cramjam.snappy.compress_raw(request.SerializeToString()))

@@ -1,4 +1,4 @@
-"""How far each log file was sent: by its inode, since rotation gives it other names."""
+"""Tracks how much of each log file was sent, by inode because rotation renames files."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 @dataclass
 class Positions:
-    """`sent`: bytes by inode; kept in a file once a batch was taken."""
+    """The bytes `sent` by inode. They are saved to a file after each accepted batch."""
 
     path: str
     sent: dict[int, int] = field(default_factory=dict)
@@ -26,14 +26,14 @@ class Positions:
             return cls(path)
 
     def keep(self, sent: dict[int, int], here: Iterable[int]) -> None:
-        """What was sent now, too; files that are gone are forgotten."""
+        """Save new positions, and forget the files that no longer exist."""
         inodes = set(here)
         self.sent = {i: at for i, at in {**self.sent, **sent}.items() if i in inodes}
         write_json(self.path, {str(inode): at for inode, at in self.sent.items()})
 
 
 def files(folder: str) -> list[str]:
-    """All logs of pods, rotated ones too, the older of a container first."""
+    """Return all pod log files, including rotated ones, oldest first per container."""
     found = []
     for base, _, names in os.walk(folder):
         found += [os.path.join(base, name) for name in names if ".log" in name]
@@ -41,7 +41,7 @@ def files(folder: str) -> list[str]:
 
 
 def _age(path: str) -> tuple[str, int, int]:
-    """`0.log.2` is older than `0.log.1`, which is older than `0.log`; `1.log` is newer."""
+    """Return a sort key that orders `0.log.2`, `0.log.1`, `0.log`, `1.log`."""
     folder, name = os.path.split(path)
     attempt, _, generation = name.partition(".log")
     number = generation.lstrip(".")

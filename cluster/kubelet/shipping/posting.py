@@ -1,4 +1,4 @@
-"""Where logs and metrics are sent to, one request there, and the rule of trying again."""
+"""Posts logs and metrics to a collector, with retries."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ log = logging.getLogger(__name__)
 
 _RETRY_MAX_S, _TIMEOUT_S = 60.0, 30.0
 _PASSING = frozenset({408, 429})
-"""Client errors that another attempt may not meet."""
+"""The client errors that are worth retrying."""
 
 
 class PostRejected(OSError):
-    """The answer was no success. `is_final`: the same request would be refused again."""
+    """The collector returned an error. With `is_final`, a retry would fail again."""
 
     def __init__(self, url: str, status: int, text: bytes) -> None:
-        super().__init__(f"{url} answered {status}: {text[:200]!r}")
+        super().__init__(f"{url} returned {status}: {text[:200]!r}")
         self.is_final = 400 <= status < 500 and status not in _PASSING
 
 
 @dataclass(frozen=True)
 class Target:
-    """Where to: http or https (the server is checked against `ca`, a file, or the system's)."""
+    """A collector's http or https URL. Its certificate is verified by `ca` or the system's CAs."""
 
     url: str
     form: str
@@ -42,9 +42,9 @@ class Target:
     def of_config(
         cls, config: Mapping[str, Any], setting: str, forms: Collection[str], period_s: float
     ) -> Target:
-        """`{url, format, headers, ca, period_s}`; the first of `forms` unless one is given.
+        """Parse `{url, format, headers, ca, period_s}`. The default format is `forms`' first.
 
-        Raises ValueError, which names the `setting`.
+        Raises a ValueError that names the `setting`.
         """
         form, url = str(config.get("format", next(iter(forms)))), str(config.get("url", ""))
         parts = urlsplit(url)
@@ -65,7 +65,7 @@ class Sender:
         self._tls = ssl.create_default_context(cafile=target.ca or None)
 
     async def post(self, body: bytes, headers: Mapping[str, str]) -> None:
-        """Returns once it was taken. Raises PostRejected, OSError, TimeoutError: perhaps it was."""
+        """Post a body. Raises PostRejected, or OSError or TimeoutError (outcome unknown)."""
         url = urlsplit(self._target.url)
         assert url.hostname is not None
         secure = url.scheme == "https"
@@ -84,12 +84,12 @@ class Sender:
 
 
 async def repeat(clock: Clock, ship: Callable[[], Awaitable[bool]], period_s: float) -> None:
-    """`ship` says whether there may be more. What fails is tried again, ever more rarely."""
+    """Call `ship` forever, immediately if it returns True, and with back-off after failures."""
     wait_s = period_s
     while True:
         try:
             wait_s = 0.0 if await ship() else period_s
         except (OSError, TimeoutError) as error:
             wait_s = min(_RETRY_MAX_S, max(1.0, 2 * wait_s))
-            log.warning("not sent, again in %g s: %r", wait_s, error)
+            log.warning("failed to send, retrying in %g s: %r", wait_s, error)
         await clock.sleep(wait_s)

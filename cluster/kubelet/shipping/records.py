@@ -1,4 +1,4 @@
-"""Log entries as records, and records as JSON lines or as OTLP's JSON. Pure."""
+"""Parses log entries, and encodes them as JSON lines or OTLP JSON. Pure."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from typing import Any
 
 FORMATS = {"jsonl": "application/x-ndjson", "otlp": "application/json"}
-"""By the name of a format: the content type it is sent as."""
+"""The content type of each format."""
 
 
 @dataclass(frozen=True)
 class Source:
-    """Of one log file: whose it is."""
+    """The container that a log file belongs to."""
 
     namespace: str
     pod: str
@@ -24,7 +24,7 @@ class Source:
 
     @classmethod
     def of_path(cls, path: str) -> Source:
-        """`.../NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log`. Raises ValueError for another path."""
+        """Parse `.../NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log`. Raises ValueError otherwise."""
         rest, name = os.path.split(path)
         rest, container = os.path.split(rest)
         namespace, pod, uid = os.path.basename(rest).split("_")
@@ -33,7 +33,7 @@ class Source:
 
 @dataclass(frozen=True)
 class Record:
-    """`time` as the log has it (RFC 3339, nanoseconds). `is_part`: the line goes on."""
+    """A log entry. `time` is RFC 3339 with nanoseconds. `is_part` marks a partial line."""
 
     time: str
     stream: str
@@ -43,7 +43,7 @@ class Record:
 
 
 def parse(data: bytes, source: Source) -> list[Record]:
-    """Of whole entries in the CRI format; what is none is left out."""
+    """Parse complete CRI log entries, skipping malformed ones."""
     found = []
     for entry in data.splitlines():
         parts = entry.split(b" ", 3)
@@ -70,7 +70,7 @@ def _flat(record: Record, node: str) -> dict[str, Any]:
 
 
 def _otlp(records: Sequence[Record], node: str) -> bytes:
-    """ExportLogsServiceRequest (opentelemetry-proto 1.x), a resource for each container."""
+    """Encode an ExportLogsServiceRequest (opentelemetry-proto 1.x), one resource per container."""
     by_source: dict[Source, list[Record]] = {}
     for record in records:
         by_source.setdefault(record.source, []).append(record)

@@ -1,4 +1,4 @@
-"""Reads the logs of pods from where it was, and posts them in batches until each was taken."""
+"""Reads new pod log entries, and posts them in batches until each batch is accepted."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from cluster.kubelet.shipping.posting import Sender, Target, repeat
 from cluster.kubelet.shipping.records import Record, Source
 
 _BATCH_BYTES_MAX, _FILE_BYTES_MAX = 1 << 20, 256 << 10
-"""Of one request, and of one file in it: a container that floods does not keep others waiting."""
+"""The limits per request and per file, so that a noisy container cannot delay the others."""
 
 
 def target(config: Mapping[str, Any]) -> Target:
-    """Of the setting `ship_logs`. Raises ValueError."""
+    """Parse the `ship_logs` setting. Raises ValueError."""
     return Target.of_config(config, "ship_logs", records.FORMATS, 1.0)
 
 
 @dataclass(frozen=True)
 class Batch:
-    """`sent`: bytes by inode, once it was taken; `here`: the inodes of all logs there are."""
+    """A batch, the positions after it by inode (`sent`), and the inodes of all logs (`here`)."""
 
     records: list[Record]
     sent: dict[int, int]
@@ -50,7 +50,7 @@ class Shipper:
         await self._tasks.stop()
 
     async def ship(self) -> bool:
-        """Whether a batch was sent, so that there may be more. Raises OSError, TimeoutError."""
+        """Send one batch, and return whether there was one. Raises OSError or TimeoutError."""
         batch = await asyncio.to_thread(read, self._folder, self._positions.sent)
         if batch.records:
             body = records.encode(batch.records, self._target.form, self._node)
@@ -61,7 +61,7 @@ class Shipper:
 
 
 def read(folder: str, sent: Mapping[int, int]) -> Batch:
-    """What is new in all logs, within limits. Only whole entries are taken."""
+    """Read the new, complete entries of all logs, within the size limits."""
     found: list[Record] = []
     now: dict[int, int] = {}
     here, left = set(), _BATCH_BYTES_MAX
@@ -73,10 +73,10 @@ def read(folder: str, sent: Mapping[int, int]) -> Batch:
                 inode = status.st_ino
                 here.add(inode)
                 at = sent.get(inode, 0)
-                at = at if at <= status.st_size else 0  # the inode of a log that is gone
+                at = at if at <= status.st_size else 0  # The inode was reused for a new log.
                 file.seek(at)
                 data = file.read(min(left, _FILE_BYTES_MAX))
-        except (ValueError, OSError):  # no log of ours, or gone with its pod
+        except (ValueError, OSError):  # Not a pod log, or deleted with its pod.
             continue
         whole = data[: data.rfind(b"\n") + 1]
         if whole:

@@ -1,7 +1,6 @@
-"""Simulated nodes: thousands of kubelets in one component, whose pods' lives are data.
+"""Simulated nodes: thousands of kubelets in one component, with pod behaviour given as data.
 
-Belongs here: what a pod does (behaviours, lives), the nodes' accounts and heartbeats, and the
-component that writes all of it to the API. The decisions are those of the real kubelet
-(`pod_worker`, `pod_status`, `admission`); only the runtime below them is made up. Does not belong
-here: anything that starts a process.
+This package holds pod behaviours and lifecycles, node accounting and heartbeats, and the component
+that writes them to the API. It uses the real kubelet's decisions (`pod_worker`, `pod_status`,
+`admission`) and simulates only the runtime. It never starts a process.
 """

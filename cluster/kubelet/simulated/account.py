@@ -1,4 +1,4 @@
-"""What one simulated node has given to pods: resources and addresses. Pure."""
+"""Tracks the resources and addresses that a simulated node has given to pods. Pure."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ _FIRST_SLOT = 2
 
 
 class Account:
-    """A pod is admitted once, by its uid, and keeps its address until it is released."""
+    """One node's allocations. A pod is admitted once and keeps its address until released."""
 
     def __init__(self, node: Object) -> None:
         self.cpu_s = 0.0
-        """What its pods have used, as far as anybody has asked."""
+        """The CPU time that its pods have used, as of the last measurement."""
         self._held: dict[str, dict[str, int]] = {}
         self._used: dict[str, int] = {}
         self._ports: dict[str, tuple[Port, ...]] = {}
@@ -31,7 +31,7 @@ class Account:
         self.update(node)
 
     def update(self, node: Object) -> None:
-        """The node's labels, taints, resources and range of addresses as they are now."""
+        """Update the node's labels, taints, resources and pod CIDR."""
         status, spec = node.get("status") or {}, node.get("spec") or {}
         self._node = node
         self._capacity = admission.amounts(status.get("allocatable") or {})
@@ -42,7 +42,7 @@ class Account:
         return uid in self._held
 
     def admit(self, pod: Object) -> Refusal | None:
-        """(reason, message) if it cannot run here; None if it can, and now does."""
+        """Admit a pod and return None, or return (reason, message) if it cannot run here."""
         uid = pod["metadata"]["uid"]
         if uid in self._held:
             return None
@@ -53,7 +53,7 @@ class Account:
         return refusal
 
     def hold(self, pod: Object) -> None:
-        """As `admit` of a pod that runs already, whatever the node has left."""
+        """Account for a pod that is already running, regardless of free resources."""
         amounts = admission.requests(pod) | {"pods": 1}
         uid = pod["metadata"]["uid"]
         self._held[uid] = amounts
@@ -62,7 +62,7 @@ class Account:
             self._ports[uid] = ports
 
     def give_back(self, uid: str) -> None:
-        """The pod has ended: its resources are free, its address is not yet."""
+        """Free a finished pod's resources, but not yet its address."""
         self._add(self._held.pop(uid, {}), -1)
         self._ports.pop(uid, None)
 
@@ -71,7 +71,7 @@ class Account:
             self._used[name] = self._used.get(name, 0) + sign * amount
 
     def address(self, uid: str) -> str:
-        """The pod's own; "" if the node has none (left)."""
+        """Return a pod's address, or "" if the node has none to give."""
         if uid not in self._slots:
             self._slots[uid] = self._next_slot()
             self._taken.add(self._slots[uid])
@@ -80,7 +80,7 @@ class Account:
         return str(self._network[slot]) if self._network is not None and has else ""
 
     def _next_slot(self) -> int:
-        """The lowest that is free, past the network's own address and its gateway's."""
+        """Return the lowest free offset after the network and gateway addresses."""
         while True:
             slot = heapq.heappop(self._free) if self._free else self._fresh
             self._fresh = max(self._fresh, slot + 1)
@@ -88,7 +88,7 @@ class Account:
                 return slot
 
     def keep_address(self, uid: str, address: str) -> None:
-        """An address that the pod has from before."""
+        """Reserve the address that a pod already has."""
         if self._network is None or not address:
             return
         found = ipaddress.ip_address(address)
@@ -97,7 +97,7 @@ class Account:
             self._taken.add(self._slots[uid])
 
     def release(self, uid: str) -> None:
-        """The pod is gone."""
+        """Free everything that a deleted pod held."""
         self.give_back(uid)
         slot = self._slots.pop(uid, None)
         if slot is not None:

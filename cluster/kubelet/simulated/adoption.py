@@ -1,4 +1,4 @@
-"""The life of a pod that this process did not see begin, from the status it was given. Pure."""
+"""Reconstructs the lifecycle of a pod that predates this process from its status. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.machinery.meta import Object
 
 
 def adopted(pod: Object, now_s: float) -> Life:
-    """What its status tells goes on; times of ends are drawn again and come out the same."""
+    """Continue from a pod's status. Exit times are drawn again, with the same results."""
     status = pod.get("status") or {}
     started = status.get("startTime")
     began_s = meta.parse_time(started) if started else now_s
@@ -25,14 +25,14 @@ def adopted(pod: Object, now_s: float) -> Life:
 
 
 def _backoff(container: Container) -> Backoff:
-    """As if every restart so far had come soon after the one before."""
+    """Estimate the back-off, assuming that all earlier restarts were consecutive."""
     limits = Limits()
     delay_s = exponential_s(container.attempt, limits.initial_s, limits.max_s)
     return Backoff(delay_s, container.started_at_s)
 
 
 def is_told(pod: Object, status: Object) -> bool:
-    """Whether the API has this status already; conditions of others beside it do not matter."""
+    """Whether the API already has this status, ignoring other components' conditions."""
     known = pod.get("status") or {}
     plain = all(_plain(known.get(k)) == _plain(v) for k, v in status.items() if k != "conditions")
     told = {condition["type"]: condition for condition in known.get("conditions") or ()}
@@ -43,13 +43,15 @@ def is_told(pod: Object, status: Object) -> bool:
 
 
 def is_all_seen(pod: Object, written: Object, status: Object) -> bool:
-    """Whether `written`, the pod with our `status`, has nothing new but that: who wrote between
-    our look at `pod` and our own write is in there too, and no other event tells of it."""
+    """Whether `written` differs from `pod` only by our `status`.
+
+    The result of our write also contains any concurrent write, which no later event reports.
+    """
     return _of_others(pod, status) == _of_others(written, status)
 
 
 def _of_others(pod: Object, status: Object) -> Object:
-    """What others write. (A changed spec shows in the generation.)"""
+    """Return the fields that others write. A spec change shows in the generation."""
     ours = {condition["type"] for condition in status.get("conditions") or ()}
     known = (pod.get("status") or {}).get("conditions") or ()
     passing = ("resourceVersion", "managedFields")
@@ -58,7 +60,7 @@ def _of_others(pod: Object, status: Object) -> Object:
 
 
 def _plain(value: Any) -> Any:
-    """Without what the API leaves out: nothing, and empty."""
+    """Remove the null and empty values that the API omits."""
     if isinstance(value, dict):
         return {key: _plain(v) for key, v in value.items() if v not in (None, {}, "", [])}
     return [_plain(v) for v in value] if isinstance(value, list) else value
@@ -78,7 +80,7 @@ def _containers(pod: Object) -> Iterator[Container]:
 
 
 def _attempts(pod: Object, entry: Object) -> Iterator[Container]:
-    """The last attempt and the one before, as far as their states say when they ran."""
+    """Yield a container's last two attempts, as far as its status has their times."""
     number = int(entry.get("restartCount") or 0)
     state, last = entry.get("state") or {}, entry.get("lastState") or {}
     if "waiting" in state:

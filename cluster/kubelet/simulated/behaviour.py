@@ -1,8 +1,8 @@
-"""What simulated pods do, as data: how long things take, what fails, what is printed. Pure.
+"""The behaviour of simulated pods as data: durations, failures and output. Pure.
 
-A behaviour is a mapping such as `{ready: 1s-3s, exit: {after: 30s, code: 1, share: 0.5}}`. It is
-given in the annotation `raykube.dev/simulate` of a pod or of a node, and in rules for many pods;
-whichever is nearest to the pod wins, key by key.
+A behaviour is a mapping such as `{ready: 1s-3s, exit: {after: 30s, code: 1, share: 0.5}}`. It comes
+from the `raykube.dev/simulate` annotation of a pod or node, or from rules for many pods. For each
+key, the source that is closest to the pod takes precedence.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Span:
-    """A time drawn evenly from `low_s` to `high_s`."""
+    """A duration that is drawn uniformly between `low_s` and `high_s`."""
 
     low_s: float = 0.0
     high_s: float = 0.0
@@ -31,7 +31,7 @@ class Span:
 
 @dataclass(frozen=True)
 class Exit:
-    """A container ends by itself; `share` of its attempts do, or the first `attempts`."""
+    """A container exits on its own, in a `share` of its attempts or in the first `attempts`."""
 
     after: Span
     code: int = 0
@@ -41,7 +41,7 @@ class Exit:
 
 @dataclass(frozen=True)
 class StartError:
-    """A container that cannot be created."""
+    """A container fails to be created."""
 
     reason: str
     message: str = ""
@@ -51,7 +51,7 @@ class StartError:
 
 @dataclass(frozen=True)
 class Eviction:
-    """The node evicts the pod, as for lack of memory."""
+    """The node evicts the pod, as it would under memory pressure."""
 
     after: Span
     message: str = "The node was low on resource: memory."
@@ -60,7 +60,7 @@ class Eviction:
 
 @dataclass(frozen=True)
 class Logs:
-    """`lines` one after the other, then again from the first; all at once if `every_s` is 0."""
+    """`lines` are printed in a loop every `every_s`, or once and all together if that is 0."""
 
     lines: tuple[str, ...] = ()
     every_s: float = 0.0
@@ -68,7 +68,7 @@ class Logs:
 
 @dataclass(frozen=True)
 class Answer:
-    """What a command prints, and how it ends. `command` is a pattern of shell's kind."""
+    """The output and exit code of commands that match the shell pattern `command`."""
 
     command: str
     output: str = ""
@@ -77,8 +77,11 @@ class Answer:
 
 @dataclass(frozen=True)
 class Behaviour:
-    """`start`: until a container is created; `ready`: from there until it is ready; `stop`: from
-    SIGTERM until its end."""
+    """A pod's behaviour.
+
+    `start` is the time until a container is created, `ready` from then until it is ready, and
+    `stop` from SIGTERM until it exits.
+    """
 
     start: Span = Span()
     ready: Span = Span()
@@ -92,12 +95,12 @@ class Behaviour:
     seed: str = ""
 
     def draw(self, *what: object) -> float:
-        """A number from 0 to 1 that is the same for the same seed and arguments."""
+        """Return a number in [0, 1) that depends only on the seed and the arguments."""
         return draw(self.seed, *what)
 
 
 def draw(seed: str, *what: object) -> float:
-    """From 0 to 1 (which it never is)."""
+    """Return a deterministic number in [0, 1)."""
     text = "\0".join([seed, *map(str, what)])
     digest = hashlib.blake2b(text.encode(), digest_size=6).digest()
     return int.from_bytes(digest, "big") / (1 << 48)
@@ -105,8 +108,11 @@ def draw(seed: str, *what: object) -> float:
 
 @dataclass(frozen=True)
 class NodeBehaviour:
-    """`boot`: until a new node is Ready; `powered` off, it is silent; `conditions`: what its
-    conditions are instead of healthy (type and status)."""
+    """A node's behaviour.
+
+    `boot` is the time until a new node is Ready. A node that is not `powered` sends no heartbeats.
+    `conditions` holds (type, status) pairs that replace the healthy defaults.
+    """
 
     boot: Span = Span()
     powered: bool = True
@@ -115,7 +121,7 @@ class NodeBehaviour:
 
 @dataclass(frozen=True)
 class Rule:
-    """The behaviour of the pods that match; patterns are of shell's kind."""
+    """The behaviour of the pods that match these shell patterns."""
 
     values: Mapping[str, Any]
     namespace: str = "*"

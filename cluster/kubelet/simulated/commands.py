@@ -1,4 +1,4 @@
-"""Exec and attach for simulated containers: answers from data, and what the container prints."""
+"""exec and attach for simulated containers, with output that comes from their behaviour."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOT_FOUND = 127
 
 
 class _Sink:
-    """Input that nobody reads."""
+    """Discards input."""
 
     async def write(self, data: bytes) -> None:
         return
@@ -29,7 +29,7 @@ class _Sink:
 
 
 class _Source:
-    """Output as it comes; `ended` is set at its end."""
+    """Streams output, and sets `ended` when it is exhausted."""
 
     def __init__(self, chunks: AsyncIterator[bytes]) -> None:
         self._chunks = chunks
@@ -44,7 +44,7 @@ class _Source:
 
 
 class SimulatedCommand:
-    """A command that has printed all of its output already, or a container that prints."""
+    """A command whose output is complete, or an attachment to a container's output."""
 
     def __init__(self, code: int, stdout: _Source | None, stderr: _Source | None = None) -> None:
         self._code = code
@@ -54,7 +54,7 @@ class SimulatedCommand:
         self.stderr: Output | None = stderr
 
     def resize(self, columns: int, rows: int) -> None:
-        """There is no terminal that would change."""
+        """Do nothing, because there is no terminal."""
 
     async def wait(self) -> int:
         for source in self._sources:
@@ -67,7 +67,7 @@ class SimulatedCommand:
 
 
 class SimulatedCommands:
-    """What a behaviour has no answer to is not found, as an unknown program is."""
+    """Runs simulated commands. A command that the behaviour does not define is "not found"."""
 
     def __init__(self, pods: Pods, clock: Clock) -> None:
         self._pods = pods
@@ -84,7 +84,7 @@ class SimulatedCommands:
         return SimulatedCommand(answer.code, stdout, stderr)
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> SimulatedCommand:
-        """From now on, until the container ends. Raises RuntimeFailure if there is none."""
+        """Stream a container's output until it exits. Raises RuntimeFailure if it is unknown."""
         found = self._pods.container(container_id)
         if found is None:
             raise RuntimeFailure("NotFound", f"container {container_id} not found")
@@ -106,7 +106,7 @@ class SimulatedCommands:
 
 
 def answer_to(behaviour: Behaviour, command: Sequence[str]) -> Answer:
-    """The first whose pattern matches the command, its words joined by spaces."""
+    """Return the first entry whose pattern matches the command, joined with spaces."""
     text = " ".join(command)
     for answer in behaviour.exec:
         if fnmatch.fnmatchcase(text, answer.command):

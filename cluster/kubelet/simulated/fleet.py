@@ -1,4 +1,4 @@
-"""The component: as many simulated nodes as there are Nodes with its label."""
+"""The fleet component, which simulates every Node that has its label."""
 
 from __future__ import annotations
 
@@ -25,30 +25,29 @@ from cluster.machinery.meta import Object
 log = logging.getLogger(__name__)
 
 RULES_NAMESPACE, RULES_NAME, RULES_KEY = "kube-system", "simulated-nodes", "behaviours.yaml"
-"""The ConfigMap with the behaviours of pods; what it says holds at once."""
+"""The ConfigMap with the behaviour rules for pods. Changes apply immediately."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class FleetSettings:
     name: str
-    """The value of the label of its nodes."""
+    """The label value that selects the fleet's nodes."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     address: str
-    """The host that all its nodes have."""
+    """The address that all its nodes report."""
     port: int = 0
-    """Of its server; any by default."""
+    """The port of its server. The default is any free port."""
     tls: Mapping[str, Any] | None = None
-    """The certificate of its server: the files `ca`, `cert`, `key`."""
+    """Serving certificate: the files `ca`, `cert` and `key`."""
     lease_s: float = Periods.lease_s
-    """For how long each renewal of a node's Lease holds."""
+    """The duration of each node's Lease."""
     status_s: float = Periods.status_s
-    """How often a status that has not changed is reported."""
+    """How often to report an unchanged status."""
 
 
 class Fleet:
-    """Simulated nodes. Heartbeats have connections of their own, so that pods do not hold them
-    up."""
+    """Simulates nodes. Heartbeats use their own connections, so pod updates cannot delay them."""
 
     def __init__(self) -> None:
         self._stops: list[Callable[[], Awaitable[None]]] = []
@@ -87,7 +86,7 @@ class Fleet:
         return client
 
     async def _begin(self) -> None:
-        """Pods are touched once the API has said which there are, and what is said of them."""
+        """Start handling pods once the nodes, pods and rules have been listed."""
         for informer in (self._nodes, self._pods.informer, self._configured):
             informer.start()
         for informer in (self._nodes, self._pods.informer, self._configured):
@@ -101,13 +100,13 @@ class Fleet:
         text = ((new or {}).get("data") or {}).get(RULES_KEY, "")
         try:
             self._rules, self._failure = rules(text), ""
-        except BehaviourError as error:  # what held before goes on
+        except BehaviourError as error:  # The previous rules stay in effect.
             self._failure = f"ConfigMap {RULES_NAMESPACE}/{RULES_NAME}: {error}"
             log.warning("%s", self._failure)
         self._pods.look_again()
 
     async def stop(self) -> None:
-        """Nothing ends: the next fleet of this name goes on from what the API knows."""
+        """Stop the fleet. Its successor resumes from the state in the API."""
         for stop in reversed(self._stops):
             await stop()
 

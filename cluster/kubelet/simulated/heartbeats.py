@@ -1,4 +1,4 @@
-"""Keeps the nodes of one fleet alive: their status when it changes, their leases in time."""
+"""Sends the heartbeats of a fleet's nodes: status updates and Lease renewals."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _NO_RANGE = "container runtime network not ready: the Node has no spec.podCIDR"
 
 @dataclass
 class _Beat:
-    """What one node was last told to be. `version`: of the Node that this was decided on."""
+    """A node's last reported state. `version` is the Node version that it was based on."""
 
     uid: str
     lease: Object | None = None
@@ -34,20 +34,22 @@ class _Beat:
 
 @dataclass(frozen=True)
 class Periods:
-    """How often nodes say that they are alive."""
+    """The heartbeat intervals."""
 
     lease_s: float = 40.0
     status_s: float = 300.0
 
     def renew_s(self, nodes: int) -> float:
-        """Four times in a lease's life, as a kubelet does; where there are so many nodes that it
-        would be more than `RENEWALS_PER_S`, less often, but at least twice."""
+        """Return the renewal interval: a quarter of the lease duration, as in a kubelet.
+
+        Large fleets renew less often to stay within `RENEWALS_PER_S`, but at least twice per lease.
+        """
         bounded = max(self.lease_s / 4, nodes / RENEWALS_PER_S)
         return min(bounded, self.lease_s / 2)
 
 
 class Heartbeats:
-    """Nodes come from the informer; `address` is where all of them are reached."""
+    """Sends heartbeats for the informer's nodes, all of which report `address`."""
 
     def __init__(
         self,
@@ -69,7 +71,7 @@ class Heartbeats:
 
     @property
     def ready(self) -> int:
-        """How many nodes were reported Ready."""
+        """The number of nodes that were reported as Ready."""
         return sum(beat.ready for beat in self._beats.values())
 
     def start(self) -> None:
@@ -100,7 +102,7 @@ class Heartbeats:
         return max(0.0, min(due_s, wait_s or due_s))
 
     async def _report(self, node: Node, beat: _Beat) -> float | None:
-        """Post the status if it is due or another one; returns when it will be another one."""
+        """Post the status if it is due or has changed. Return when it will next change."""
         now_s, found = self._clock.wall(), node.object
         boots_in_s = nodes.boots_until_s(found, node.own) - now_s
         problem = node.problem or ("" if found["spec"].get("podCIDR") else _NO_RANGE)
@@ -123,7 +125,7 @@ class Heartbeats:
         return boots_in_s if boots_in_s > 0 else None
 
     def _next_s(self, period_s: float) -> float:
-        """A little early, so that nodes made together do not stay together."""
+        """Return the next due time with jitter, so that nodes do not stay synchronized."""
         return self._clock.now() + period_s * self._uniform(0.9, 1.0)
 
     async def _renew(self, name: str, beat: _Beat) -> None:
@@ -139,7 +141,7 @@ class Heartbeats:
         beat.lease_due_s = self._next_s(self._periods.renew_s(len(self._beats)))
 
     async def _put(self, wanted: Object, known: Object | None) -> Object:
-        """The lease as it is stored now."""
+        """Create or update a Lease, and return it as stored."""
         if known is None:
             return await self._client.create(LEASES, wanted)
         version = known["metadata"]["resourceVersion"]
@@ -147,7 +149,7 @@ class Heartbeats:
         return await self._client.update(LEASES, wanted | {"metadata": metadata})
 
     async def _put_anyway(self, name: str, wanted: Object) -> Object:
-        """Another process has made, renewed or removed it."""
+        """Write a Lease that another process has created, renewed or deleted."""
         try:
             known = await self._client.get(LEASES, name, LEASE_NAMESPACE)
         except ApiError as error:

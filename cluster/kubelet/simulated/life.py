@@ -1,8 +1,8 @@
-"""The life of one simulated pod: containers that start, run, fail and end as its behaviour says.
+"""The lifecycle of a simulated pod, whose containers start, run and exit by its behaviour.
 
-Pure: `advance` is a function of the life so far, the pod and the time. What to start and to end is
-decided by the real kubelet's `pod_worker`; here it comes true, at the times that the behaviour has
-drawn. It may be called at any moment and as often as one likes.
+`advance` is a pure function of the state so far, the pod and the time, and may be called at any
+time. The real kubelet's `pod_worker` decides what to start and stop, and this module applies those
+decisions at the times that the behaviour draws.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _KEPT_ATTEMPTS = 2
 
 @dataclass(frozen=True)
 class End:
-    """How and when a running container ends (wall seconds)."""
+    """The Unix time and the exit code with which a running container exits."""
 
     at_s: float
     exit_code: int
@@ -35,10 +35,12 @@ class End:
 
 @dataclass(frozen=True)
 class Life:
-    """`began_s`: when the node took the pod. `kills` is by container id: of those that were asked
-    to end. What follows is by container name: creations that are under way or failed, how often
-    they did, and back-offs. `verdict` is
-    the phase, reason and message of an eviction. `status` is what was decided last."""
+    """The state of a simulated pod. `began_s` is when the node accepted it.
+
+    `kills` holds the requested stops by container ID. The pending and failed creations, their
+    counts and the back-offs are keyed by container name. `verdict` is the phase, reason and message
+    of an eviction, and `status` is the latest status.
+    """
 
     began_s: float
     pod_ip: str = ""
@@ -54,8 +56,11 @@ class Life:
 
 @dataclass(frozen=True)
 class Step:
-    """`finished`: nothing runs and nothing ever will. `wake_at_s`: when to advance again if
-    nothing happens before; None: never."""
+    """The result of `advance`.
+
+    `finished` means that no container runs or will run again. `wake_at_s` is when to advance next,
+    or None for never.
+    """
 
     life: Life
     finished: bool
@@ -70,7 +75,7 @@ def advance(
     host_ip: str,
     limits: Limits | None = None,
 ) -> Step:
-    """Everything that has come true by `now_s`. The new life has the status to report."""
+    """Apply everything that has happened by `now_s`. The new state has the status to report."""
     return _Advance(life, pod, behaviour, now_s, limits or Limits()).run(host_ip)
 
 
@@ -119,7 +124,7 @@ class _Advance:
         )
 
     def _times(self, decided_s: float | None, finished: bool) -> Iterator[float]:
-        """Whatever comes true later, without anybody asking."""
+        """Yield the times of future changes."""
         if finished:
             return
         if decided_s is not None:
@@ -135,7 +140,7 @@ class _Advance:
         return (container for container in self._containers if container.running)
 
     def _pod(self) -> Object:
-        """The pod with the last status that was decided, which the API may not show yet."""
+        """Return the pod with our latest status, which the API may not show yet."""
         began = {"startTime": meta.format_time(self._life.began_s)}
         status: Object = began | (self._given.get("status") or {})
         own = self._life.status
@@ -185,13 +190,13 @@ class _Advance:
                 self._containers[index] = _ended(container, end)
 
     def _end_of(self, container: Container) -> End | None:
-        """Whichever comes first of its own end and the one that was asked for."""
+        """Return the earlier of a container's own exit and a requested stop."""
         asked, own = self._kills.get(container.container_id), self._own_end(container)
         found = [end for end in (own, asked) if end is not None]
         return min(found, key=lambda end: end.at_s, default=None)
 
     def _act(self, action: Start | Kill | Finished) -> bool:
-        """Whether the world is another one now."""
+        """Apply an action, and return whether it changed anything."""
         if isinstance(action, Start):
             return self._start(action)
         return isinstance(action, Kill) and self._stop(action)
@@ -211,7 +216,7 @@ class _Advance:
         return True
 
     def _is_due(self, name: str) -> bool:
-        """Creating the first attempt takes its time."""
+        """Whether the start delay of a container's first attempt has passed."""
         if name not in self._due:
             delay_s = self._behaviour.start.at(self._draw("start", name))
             self._due[name] = self._now_s + delay_s
@@ -236,7 +241,7 @@ class _Advance:
         return [container for container in self._containers if container not in old]
 
     def _own_end(self, container: Container) -> End | None:
-        """The end that this container comes to by itself; init containers do at once."""
+        """Return how a container exits on its own. Init containers exit immediately."""
         name, number = container.name, container.attempt
         init = {c["name"]: c for c in pod_worker.init_containers(self._given)}
         if name in init:

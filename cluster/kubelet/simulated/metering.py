@@ -1,4 +1,4 @@
-"""The usage of simulated nodes, computed when it is asked for."""
+"""Computes the resource usage of simulated nodes on demand."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
 LEAST_CORES, LEAST_BYTES = 0.002, 2.0 * (1 << 20)
-"""What containers ask for that ask for nothing."""
+"""The requests assumed for containers without any."""
 
 
 @dataclass(frozen=True)
 class Meter:
-    """Processor seconds of a container up to an age."""
+    """A container's cumulative CPU seconds at a given age."""
 
     age_s: float = 0.0
     cpu_s: float = 0.0
@@ -27,7 +27,7 @@ class Meter:
 
 @dataclass(frozen=True)
 class Used:
-    """By one container so far; `new_cpu_s` of it since it was last asked."""
+    """One container's usage. `new_cpu_s` is the CPU time since the last measurement."""
 
     labels: Labels
     started_at_s: float
@@ -50,8 +50,10 @@ def measure(
     meters: Mapping[str, Meter],
     now_s: float,
 ) -> tuple[dict[str, Meter], list[Used]]:
-    """The meters as they stand now, and what they tell. Another usage than before counts from the
-    last time on: processor seconds never go back."""
+    """Return the updated meters and the usage.
+
+    A changed behaviour applies from the last measurement, so that CPU time never decreases.
+    """
     specs = {c["name"]: c for c in pod["spec"]["containers"]}
     specs |= {c["name"]: c for c in pod["spec"].get("initContainers") or ()}
     owner = {"namespace": pod["metadata"]["namespace"], "pod": pod["metadata"]["name"]}
@@ -70,7 +72,7 @@ def measure(
 
 
 def requests(container: Object) -> tuple[float, float]:
-    """(cores, bytes) that a container asks for."""
+    """Return a container's requests in cores and bytes."""
     asked = (container.get("resources") or {}).get("requests") or {}
     cores = quantity.parse(asked["cpu"]) / 10**9 if "cpu" in asked else LEAST_CORES
     return cores, quantity.value(asked["memory"]) if "memory" in asked else LEAST_BYTES
@@ -79,8 +81,8 @@ def requests(container: Object) -> tuple[float, float]:
 async def page(
     nodes: Iterable[NodeUsed], now_s: float, *, names_nodes: bool = True
 ) -> tuple[bytes, str]:
-    """As a kubelet's /metrics/resource; with a label `node` where it is of several."""
-    families = _families(list(nodes), names_nodes)  # of thousands of nodes it takes a while
+    """Render /metrics/resource, with a `node` label if it covers several nodes."""
+    families = _families(list(nodes), names_nodes)  # Slow for thousands of nodes.
     return await asyncio.to_thread(exposition.text, families, now_s), exposition.TYPE
 
 

@@ -1,6 +1,6 @@
-"""Node objects of simulated nodes: what is registered, and what their status says. Pure.
+"""Builds the Node objects and statuses of simulated nodes. Pure.
 
-A Node whose label `raykube.dev/fleet` names a fleet is kept alive by it, whoever made the Node.
+A fleet simulates every Node whose label `raykube.dev/fleet` names it, regardless of its creator.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from cluster.machinery.meta import Object
 
 FLEET = "raykube.dev/fleet"
 METRICS_PATH = "metrics.k8s.io/resource-metrics-path"
-"""Where a metrics server finds a node's usage: all nodes of a fleet are behind one address."""
+"""The annotation with a node's metrics path, because a fleet's nodes share one address."""
 SHARED_METRICS_PATH = "metrics.raykube.dev/shared-path"
-"""Where ours finds that of all of them at once: see `cluster.metrics.scraper`."""
+"""The annotation with the path for all nodes at once. See `cluster.metrics.scraper`."""
 USAGE_OF_ALL, USAGE_OF_ONE = "/metrics/nodes", "/metrics/nodes/{node}/metrics/resource"
 TAINT = {"key": "raykube.dev/simulated", "effect": "NoSchedule"}
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 CAPACITY = {"cpu": "4", "memory": "32Gi", "pods": "110"}
 POD_NETWORK = "10.128.0.0/9"
-"""Above the addresses of real pods (see `compose.cluster_spec`), so that no two pods share one."""
+"""Above the addresses of real pods (see `compose.cluster_spec`), so that none overlap."""
 _INFO = {
     "bootID": "simulated",
     "machineID": "simulated",
@@ -36,8 +36,11 @@ _SPARE_ADDRESSES = 3
 
 @dataclass(frozen=True)
 class Model:
-    """What new nodes are like. `zones` are dealt out in turn; a taint keeps pods away that do not
-    tolerate it; `simulate` is the text of their annotation."""
+    """The template for new nodes.
+
+    `zones` are assigned round-robin. A taint keeps off pods that do not tolerate it. `simulate` is
+    the text of the behaviour annotation.
+    """
 
     cpu: str = CAPACITY["cpu"]
     memory: str = CAPACITY["memory"]
@@ -51,8 +54,7 @@ class Model:
 def new_nodes(
     count: int, prefix: str, model: Model, fleets: Sequence[str], existing: Iterable[Object]
 ) -> Iterator[Object]:
-    """`count` nodes beside the `existing` ones, under names and pod ranges that are free, dealt
-    out to the fleets in turn."""
+    """Yield `count` new nodes with free names and pod CIDRs, round-robin over the fleets."""
     existing = list(existing)
     taken = {node["metadata"]["name"] for node in existing}
     ranges = _free_ranges(model.pods, existing)
@@ -66,8 +68,7 @@ def new_nodes(
 
 
 def _free_ranges(pods: int, existing: Iterable[Object]) -> Iterator[str]:
-    """Ranges of 256 addresses, or of as many times that as it takes. Raises ValueError once the
-    pod network is used up."""
+    """Yield free CIDRs of at least 256 addresses. Raises ValueError when none is left."""
     size = 1 << max(0, (pods + _SPARE_ADDRESSES - 1).bit_length() - 8)
     cidrs = [(node.get("spec") or {}).get("podCIDR") for node in existing]
     taken = {block for cidr in cidrs if cidr for block in _blocks(cidr)}
@@ -79,7 +80,7 @@ def _free_ranges(pods: int, existing: Iterable[Object]) -> Iterator[str]:
 
 
 def _blocks(cidr: str) -> range:
-    """The numbers of the ranges of 256 addresses that it touches."""
+    """Return the numbers of the 256-address blocks that a CIDR overlaps."""
     network = ipaddress.ip_network(cidr)
     return range(int(network[0]) >> 8, (int(network[-1]) >> 8) + 1)
 
@@ -98,7 +99,7 @@ def _node(name: str, model: Model, fleet: str, zone: str, pod_cidr: str) -> Obje
 
 
 def boots_until_s(node: Object, own: NodeBehaviour) -> float:
-    """When it becomes Ready, by the time of its creation."""
+    """Return when a node becomes Ready, based on its creation time."""
     created_s = meta.parse_time(node["metadata"]["creationTimestamp"])
     return created_s + own.boot.at(draw("", "boot", node["metadata"]["name"]))
 
@@ -106,7 +107,7 @@ def boots_until_s(node: Object, own: NodeBehaviour) -> float:
 def status(
     node: Object, own: NodeBehaviour, problem: str, ip: str, port: int, now_s: float
 ) -> Object:
-    """What its kubelet reports. `problem`: why it is not Ready, or ""."""
+    """Build a node's status. `problem` is why it is not Ready, or ""."""
     given = node.get("status") or {}
     capacity = given.get("capacity") or CAPACITY
     reported = node_object.status(
@@ -143,7 +144,7 @@ def _say(node: Object, condition: Object, value: str | None, problem: str) -> No
 
 
 def differs(node: Object, reported: Object) -> bool:
-    """Whether the API shows other conditions, resources, or another place of the kubelet."""
+    """Whether the API shows different conditions, resources or kubelet endpoints."""
     shown = node.get("status") or {}
     place = ("addresses", "daemonEndpoints")
     if node_object.is_outdated(node, ()):

@@ -1,4 +1,4 @@
-"""From text to behaviours, with errors that name the key. Pure."""
+"""Parses behaviours from text, with errors that name the key. Pure."""
 
 from __future__ import annotations
 
@@ -36,16 +36,18 @@ _MATCH_KEYS = frozenset({"namespace", "labels", "owner", "node"})
 
 
 class BehaviourError(ValueError):
-    """Something that says no behaviour; the message names the key."""
+    """A behaviour is invalid. The message names the key."""
 
 
 JOBS = Rule({"exit": {"after": "1s"}}, owner="Job")
-"""Holds unless something else is said: a Job's pods end well after a second."""
+"""The default rule: a Job's pods succeed after one second."""
 
 
 def of_pod(pod: Object, node_values: Mapping[str, Any], rules: Sequence[Rule]) -> Behaviour:
-    """The pod's annotation, over its node's, over the first rule that matches. Raises
-    BehaviourError."""
+    """Merge the first matching rule, the node's annotation and the pod's, in that order.
+
+    Raises BehaviourError.
+    """
     rule = next((rule for rule in (*rules, JOBS) if rule.matches(pod)), None)
     text = (pod["metadata"].get("annotations") or {}).get(ANNOTATION)
     own = _mapping(text, _KEYS) if text else {}
@@ -53,14 +55,14 @@ def of_pod(pod: Object, node_values: Mapping[str, Any], rules: Sequence[Rule]) -
 
 
 def of_node(node: Object) -> tuple[NodeBehaviour, Mapping[str, Any]]:
-    """What the node does, and what its annotation says of its pods. Raises BehaviourError."""
+    """Parse a node's own behaviour and that of its pods. Raises BehaviourError."""
     text = (node["metadata"].get("annotations") or {}).get(ANNOTATION)
     return _of_node_text(text) if text else (NodeBehaviour(), {})
 
 
 @lru_cache(maxsize=1024)
 def _of_node_text(text: str) -> tuple[NodeBehaviour, Mapping[str, Any]]:
-    """Thousands of nodes have the same."""
+    """Parse a node's annotation. This is cached because thousands of nodes share one."""
     values = _mapping(text, _KEYS | _NODE_KEYS)
     conditions = _typed(values.get("conditions", {}), dict, "conditions")
     power = values.get("power", True)
@@ -116,7 +118,7 @@ def _rule(entry: Object, number: int) -> Rule:
 
 
 def parse(values: Mapping[str, Any]) -> Behaviour:
-    """Raises BehaviourError for keys and values that say nothing here."""
+    """Parse a behaviour. Raises BehaviourError for unknown keys and invalid values."""
     _known(values, _KEYS)
     spans = {key: span(values.get(key, 0), key) for key in ("start", "ready", "stop")}
     return Behaviour(
@@ -139,12 +141,12 @@ def _of_text(text: str) -> Behaviour:
 
 
 def _frozen(values: Mapping[str, Any]) -> Behaviour:
-    """Pods of one template share one behaviour, parsed once."""
+    """Return a cached behaviour, so that pods of one template share it."""
     return _of_text(json.dumps(values, default=str)) if values else Behaviour()
 
 
 def span(value: Any, key: str) -> Span:
-    """`1s`, `500ms`, `1m30s`, `1s-3s` or a number of seconds."""
+    """Parse `1s`, `500ms`, `1m30s`, `1s-3s` or a number of seconds."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return Span(float(value), float(value))
     match = _SPAN.fullmatch(str(value).replace(" ", ""))
@@ -213,7 +215,7 @@ def _usage(part: Object) -> Usage:
 
 
 def _course(value: Any, every_s: float, key: str) -> Course:
-    """An amount, or amounts by the time since the container's start."""
+    """Parse a constant amount, or amounts by the time since the container's start."""
     given = value if isinstance(value, dict) else {0: value}
     points = sorted((span(at, key).low_s, _amount(amount, key)) for at, amount in given.items())
     if not points or len({at_s for at_s, _ in points}) < len(points):
@@ -224,7 +226,7 @@ def _course(value: Any, every_s: float, key: str) -> Course:
 
 
 def _amount(value: Any, key: str) -> Amount:
-    """`250m`, `1Gi`, or `80%` of what the container asks for."""
+    """Parse `250m`, `1Gi`, or a percentage of the container's request such as `80%`."""
     text = str(value)
     try:
         if text.endswith("%"):

@@ -1,4 +1,4 @@
-"""The pods of one fleet: follows those bound to its nodes and reports how their lives go on."""
+"""Watches the pods on a fleet's nodes, advances their lifecycles and reports their status."""
 
 from __future__ import annotations
 
@@ -32,8 +32,11 @@ LIMIT = 1_000_000
 
 @dataclass
 class Record:
-    """One pod. `refusal`: why it may not run; `told`: the status that the API was given last, and
-    `version` the pod's resource version since then."""
+    """One pod's state.
+
+    `refusal` is why it was rejected. `told` is the last status that was written, and `version` the
+    resulting resource version.
+    """
 
     uid: str
     node: str
@@ -45,11 +48,11 @@ class Record:
     wake_at_s: float | None = None
     deleted: bool = False
     meters: dict[str, Meter] = field(default_factory=dict)
-    """By container id: those that ran when it was last asked what they use."""
+    """By container ID, for the containers that were running at the last measurement."""
 
 
 class Pods:
-    """`rules` gives the behaviours for many pods, as they are now."""
+    """Simulates a fleet's pods. `rules` returns the current behaviour rules."""
 
     def __init__(
         self, client: Client, seams: Seams, nodes: Informer, host_ip: str, rules: Rules
@@ -76,7 +79,7 @@ class Pods:
         return len(self._records)
 
     def start(self) -> None:
-        """Both informers have synced: pods that run already keep what they have."""
+        """Start after both informers have synced. Running pods keep their resources."""
         for node in self._nodes.list():
             self._accounts[node["metadata"]["name"]] = Account(node)
         for pod in self.informer.list():
@@ -92,12 +95,12 @@ class Pods:
         await self.informer.stop()
 
     def look_again(self) -> None:
-        """Other rules hold."""
+        """Re-evaluate all pods after the rules have changed."""
         for key in self._records:
             self._look_at(key)
 
     def _look_at(self, key: str) -> None:
-        """Whatever was decided before: something else than the pod has changed."""
+        """Force a pod's re-evaluation, because something other than the pod has changed."""
         if (record := self._records.get(key)) is not None:
             record.version = 0
         self._queue.add(key)
@@ -107,7 +110,7 @@ class Pods:
         return [pod for pod in found if pod is not None]
 
     def container_attempts(self, namespace: str, pod: str, name: str) -> Sequence[Container] | None:
-        """Attempts, oldest first; None if there is no such pod or container."""
+        """Return a container's attempts, oldest first, or None if it does not exist."""
         key = f"{namespace}/{pod}"
         found, record = self.informer.get(key), self._records.get(key)
         if found is None or record is None:
@@ -120,7 +123,7 @@ class Pods:
         return self._accounts.keys()
 
     def usage(self, node: str, now_s: float) -> NodeUsed | None:
-        """Of a node and its containers; None if it is none of ours, or has no power."""
+        """Return the usage of a node and its containers, or None if unknown or powered off."""
         found, account = self._nodes.get(node), self._accounts.get(node)
         if found is None or account is None or not understood(found).own.powered:
             return None
@@ -140,12 +143,12 @@ class Pods:
         return record.life.pod_ip if record is not None else ""
 
     def container(self, container_id: str) -> Container | None:
-        """None if there is none of that id (any more)."""
+        """Return the container with this ID, or None."""
         every = (c for record in self._records.values() for c in record.life.containers)
         return next((c for c in every if c.container_id == container_id), None)
 
     def behaviour(self, container_id: str) -> Behaviour:
-        """Of the container's pod."""
+        """Return the behaviour of a container's pod."""
         for record in self._records.values():
             if any(c.container_id == container_id for c in record.life.containers):
                 return record.behaviour
@@ -197,7 +200,7 @@ class Pods:
         return await self._go_on(pod, record)
 
     def _is_settled(self, pod: Object, record: Record) -> bool:
-        """Whether nothing has changed since our own last write, and nothing is due."""
+        """Whether nothing has changed since our last write and nothing is due."""
         is_own = pod["metadata"]["resourceVersion"] == str(record.version)
         return is_own and (record.wake_at_s is None or record.wake_at_s > self._clock.wall())
 
@@ -211,7 +214,7 @@ class Pods:
             account.release(record.uid)
 
     async def _take(self, pod: Object) -> Record:
-        """A pod that this process did not know: one that runs goes on, others are admitted."""
+        """Adopt an unknown pod that is running, or admit a new one."""
         uid, node = pod["metadata"]["uid"], _node_of(pod)
         account = self._accounts[node]
         record = Record(uid, node, adoption.adopted(pod, self._clock.wall()))
@@ -227,7 +230,7 @@ class Pods:
         return record
 
     async def _admit(self, account: Account, pod: Object) -> Refusal | None:
-        """The node may have been labelled a moment ago, for this very pod."""
+        """Admit a pod, rereading the node, which may just have been labelled for this pod."""
         refusal = account.admit(pod)
         if refusal is not None and refusal[0] == admission.NODE_AFFINITY:
             account.update(await self._client.get("nodes", _node_of(pod)))
@@ -235,7 +238,7 @@ class Pods:
         return refusal
 
     def _behaviour(self, pod: Object, node: Node) -> Behaviour:
-        """An annotation that says nothing keeps the pod's containers from being created."""
+        """Return a pod's behaviour. An invalid annotation makes its containers fail to start."""
         try:
             return of_pod(pod, node.pods, self._rules())
         except BehaviourError as error:
@@ -269,7 +272,7 @@ class Pods:
             account.give_back(record.uid)
 
     async def _end(self, pod: Object, record: Record) -> None:
-        """How it ended is told only where somebody holds on to the pod to learn it."""
+        """Delete a stopped pod. Its final status is written only if a finalizer waits for it."""
         if pod["metadata"].get("finalizers"):
             await self._tell(pod, record, record.life.status)
         await remove_now(self._client, pod)
@@ -278,7 +281,7 @@ class Pods:
     async def _tell(self, pod: Object, record: Record, status: Object) -> None:
         if status == record.told and int(pod["metadata"]["resourceVersion"]) < record.version:
             return
-        if adoption.is_told(pod, status):  # else somebody has changed it, or it is new
+        if adoption.is_told(pod, status):  # Otherwise it is new or another client changed it.
             record.told = status
             return
         try:

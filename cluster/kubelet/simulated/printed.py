@@ -1,4 +1,4 @@
-"""What a simulated container has printed by a time, as entries of a CRI log."""
+"""Generates the CRI log entries that a simulated container has printed by a given time."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cluster.machinery import meta
 
 POLL_S = (0.05, 1.0)
 LINES_MAX = 100_000
-"""Of one container; older ones are not kept, as rotation would have it."""
+"""The number of lines kept per container, which simulates rotation."""
 
 
 def count(logs: Logs, container: Container, now_s: float) -> int:
-    """How many lines it has printed: the first one as it starts."""
+    """Return the number of lines printed so far. The first is printed at the start."""
     if not logs.lines:
         return 0
     if logs.every_s <= 0:
@@ -26,13 +26,13 @@ def count(logs: Logs, container: Container, now_s: float) -> int:
 
 
 def first(logs: Logs, container: Container, now_s: float, tail_lines: int | None) -> int:
-    """The number of the line that a reader begins with."""
+    """Return the number of the first line to show."""
     wanted = LINES_MAX if tail_lines is None else min(tail_lines, LINES_MAX)
     return max(0, count(logs, container, now_s) - wanted)
 
 
 def entry(logs: Logs, container: Container, number: int) -> bytes:
-    """`{n}` in a line is its number."""
+    """Build one entry. `{n}` in a line is replaced by its number."""
     stamp = meta.format_micro_time(container.started_at_s + number * logs.every_s)
     text = logs.lines[number % len(logs.lines)].replace("{n}", str(number))
     return f"{stamp} stdout F {text}".encode()
@@ -41,7 +41,7 @@ def entry(logs: Logs, container: Container, number: int) -> bytes:
 async def stream(
     logs: Logs, latest: Callable[[], Container], options: LogOptions, clock: Clock
 ) -> AsyncIterator[bytes]:
-    """What was printed until now and, with `follow`, what is printed until the container ends."""
+    """Yield the log so far and, with `follow`, continue until the container exits."""
     left = options.limit_bytes
     number = first(logs, latest(), clock.wall(), options.tail_lines)
     while True:

@@ -1,4 +1,4 @@
-"""Makes and removes simulated nodes through the API."""
+"""Creates and deletes simulated nodes through the API."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ CONCURRENT = 24
 async def register(
     client: Client, count: int, model: Model, *, fleets: Sequence[str], prefix: str = "sim"
 ) -> list[str]:
-    """The names of `count` new nodes; their fleets make them Ready. Raises ValueError if there is
-    no room for them, ApiError if the API refuses one."""
+    """Create `count` nodes and return their names. Their fleets then make them Ready.
+
+    Raises ValueError if no addresses are left, or ApiError.
+    """
     existing = (await client.list("nodes"))["items"]
     new = list(new_nodes(count, prefix, model, fleets, existing))
 
@@ -30,13 +32,13 @@ async def register(
 
 
 async def simulated(client: Client) -> list[Object]:
-    """All Nodes that are simulated."""
+    """Return all simulated Nodes."""
     found: list[Object] = (await client.list("nodes", label_selector=FLEET))["items"]
     return found
 
 
 async def remove(client: Client, names: Iterable[str]) -> None:
-    """Delete nodes; controllers end what is bound to them. One that is gone is no failure."""
+    """Delete nodes, ignoring missing ones. Controllers then clean up their pods."""
 
     async def delete(name: str) -> None:
         try:
@@ -49,7 +51,7 @@ async def remove(client: Client, names: Iterable[str]) -> None:
 
 
 async def _each(items: Iterable[Any], work: Callable[[Any], Awaitable[None]]) -> None:
-    """A few at once; the first failure ends all."""
+    """Process items with bounded concurrency. The first failure stops all."""
     waiting = iter(list(items))
 
     async def worker() -> None:

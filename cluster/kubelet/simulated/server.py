@@ -1,4 +1,4 @@
-"""The kubelet server of all nodes of a fleet: what simulated containers print, answer and use."""
+"""The kubelet server for all nodes of a fleet: simulated logs, exec and metrics."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _BEFORE, _AFTER = USAGE_OF_ONE.split("{node}")
 
 
 class SimulatedServer(KubeletServer):
-    """As a kubelet's, but nothing is read from files and nothing is run."""
+    """A kubelet server that reads no files and runs no commands."""
 
     def __init__(self, seams: Seams, pods: Pods, may: May) -> None:
         super().__init__(seams, pods, may, SimulatedCommands(pods, seams.clock))
@@ -35,7 +35,7 @@ class SimulatedServer(KubeletServer):
         return super().page(path)
 
     def _usage_page(self, names: Iterable[str], *, names_nodes: bool) -> Page:
-        now_s = int(self._clock.wall() * 1000) / 1000  # as exactly as the page tells it
+        now_s = int(self._clock.wall() * 1000) / 1000  # The page has millisecond precision.
         found = [used for name in names if (used := self._usage(name, now_s)) is not None]
         return partial(metering.page, found, now_s, names_nodes=names_nodes)
 

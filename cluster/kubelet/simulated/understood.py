@@ -1,4 +1,4 @@
-"""A Node of the fleet, with what its annotation says. Pure."""
+"""A fleet's Node together with its parsed annotation. Pure."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Node:
-    """`pods`: the behaviour of its pods where they have none of their own; `problem`: why the
-    annotation says nothing, or ""."""
+    """A node. `pods` is its pods' default behaviour; `problem` is an annotation error or ""."""
 
     object: Object
     own: NodeBehaviour = field(default_factory=NodeBehaviour)
@@ -23,7 +22,7 @@ class Node:
 
 
 def understood(node: Object) -> Node:
-    """An annotation that says nothing makes the node NotReady, and says why."""
+    """Parse a node's annotation. An invalid one makes the node NotReady with the reason."""
     try:
         own, pods = of_node(node)
     except BehaviourError as error:

@@ -1,4 +1,4 @@
-"""What simulated containers use, as courses over time. Pure."""
+"""The resource usage of simulated containers as curves over time. Pure."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 Point = tuple[float, float]
-"""Seconds since the container's start, and an amount."""
+"""(seconds since the container's start, amount)"""
 
 
 @dataclass(frozen=True, order=True)
 class Amount:
-    """Cores or bytes; or, `of_request`, a share of what the container asks for."""
+    """Cores or bytes or, with `of_request`, a fraction of the container's request."""
 
     value: float
     of_request: bool = False
@@ -20,14 +20,13 @@ class Amount:
 
 @dataclass(frozen=True)
 class Course:
-    """Straight from point to point, then as the last one; from the first again `every_s`, if
-    that is not 0."""
+    """A piecewise linear curve that stays at its last point, or repeats every `every_s`."""
 
     points: tuple[tuple[float, Amount], ...]
     every_s: float = 0.0
 
     def at(self, age_s: float, request: float) -> float:
-        """The amount at this age of the container."""
+        """Return the amount at this age of the container."""
         points = self._points(request)
         age_s = age_s % self.every_s if self.every_s else age_s
         for before, after in pairwise(points):
@@ -36,7 +35,7 @@ class Course:
         return points[-1][1]
 
     def until(self, age_s: float, request: float) -> float:
-        """All that was used up to this age: amount times seconds."""
+        """Return the integral of the amount up to this age."""
         points = self._points(request)
         if not self.every_s:
             return _area(points, age_s)
@@ -53,7 +52,7 @@ def _between(before: Point, after: Point, at_s: float) -> float:
 
 
 def _area(points: Sequence[Point], until_s: float) -> float:
-    """Under the course from 0 on; before its first point it is as there."""
+    """Integrate from 0. The curve is constant before its first point."""
     total = points[0][1] * min(until_s, points[0][0])
     for before, after in pairwise(points):
         if until_s <= before[0]:
@@ -69,7 +68,7 @@ HALF = Course(((0.0, Amount(0.5, of_request=True)),))
 
 @dataclass(frozen=True)
 class Usage:
-    """Of each container of a pod: cores and bytes."""
+    """The CPU and memory curves of each container of a pod."""
 
     cpu: Course = HALF
     memory: Course = HALF

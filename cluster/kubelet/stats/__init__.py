@@ -1,5 +1,5 @@
-"""What the node and its containers use: the stats and metrics pages of the kubelet.
+"""The kubelet's stats and metrics endpoints.
 
-Belongs here: measuring the machine, and telling usage as upstream's summary and as Prometheus
-text. Does not: measuring containers (the runtime does), serving HTTP.
+This package measures the host and formats usage as upstream's summary and as Prometheus text. The
+runtime measures containers, and `server` serves HTTP.
 """

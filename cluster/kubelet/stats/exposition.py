@@ -1,4 +1,4 @@
-"""The metrics pages in Prometheus' text form, under upstream's names (pure)."""
+"""Formats the metrics endpoints as Prometheus text, under upstream's names. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 @dataclass(frozen=True)
 class Family:
-    """One metric: its samples are (labels, value)."""
+    """One metric with its (labels, value) samples."""
 
     name: str
     kind: str
@@ -24,7 +24,7 @@ class Family:
 
 
 def text(families: Iterable[Family], at_s: float | None = None) -> bytes:
-    """`at_s`: when the values were measured, if that is told with each."""
+    """Format metric families, with the timestamp `at_s` on each sample if it is given."""
     stamp = "" if at_s is None else f" {int(at_s * 1000)}"
     lines: list[str] = []
     for family in families:
@@ -36,7 +36,7 @@ def text(families: Iterable[Family], at_s: float | None = None) -> bytes:
 
 
 def resource(now: Snapshot) -> list[Family]:
-    """/metrics/resource: what metrics-server reads."""
+    """Return the families of /metrics/resource, which metrics-server reads."""
     node, containers, pods = now.node, list(_containers(now)), now.pods
     return [
         Family("container_cpu_usage_seconds_total", "counter",
@@ -77,7 +77,7 @@ def _swap(now: Snapshot) -> Iterator[Family]:
 
 
 def cadvisor(now: Snapshot) -> list[Family]:
-    """/metrics/cadvisor: what dashboards read of containers, and of the machine as the one at /."""
+    """Return the families of /metrics/cadvisor. The host appears as the container `/`."""
     containers = list(_containers(now))
 
     def of_all(name: str, kind: str, about: str, part: str, scale: float = 1) -> Family:
@@ -108,13 +108,13 @@ def cadvisor(now: Snapshot) -> list[Family]:
 
 
 def _of_groups(found: Iterable[tuple[PodUsage, ContainerUsage]]) -> Iterator[Family]:
-    """What only control groups tell."""
+    """Yield the metrics that are available only from cgroups."""
     grouped = [(_long(p, c), c.usage) for p, c in found if c.usage.cached_bytes is not None]
     limited = [(labels, usage) for labels, usage in grouped if usage.periods]
     for name, kind, about, part, known in (
         ("memory_cache", "gauge", "Number of bytes of page cache memory.", "cached_bytes", grouped),
         ("memory_swap", "gauge", "Container swap usage in bytes.", "swapped_bytes", grouped),
-        ("cpu_cfs_periods_total", "counter", "Periods of a limit of processor time that have "
+        ("cpu_cfs_periods_total", "counter", "Periods of a CPU limit that have "
          "elapsed.", "periods", limited),
         ("cpu_cfs_throttled_periods_total", "counter", "Those in which the container had to wait.",
          "throttled_periods", limited),
@@ -124,7 +124,7 @@ def _of_groups(found: Iterable[tuple[PodUsage, ContainerUsage]]) -> Iterator[Fam
 
 
 def _pressure(now: Snapshot) -> Iterator[Family]:
-    """Of the machine, pods and containers, where the kernel tells of it."""
+    """Yield pressure stall metrics for the host, pods and containers, where available."""
     found = [({"id": "/"}, now.node.pressure)]
     found += [({"id": f"/pods/{p.uid}", **_of_pod(p)}, p.pressure) for p in now.pods]
     found += [(dict(_long(p, c)), c.pressure) for p, c in _containers(now)]
@@ -153,7 +153,7 @@ def _disk(disk: FileSystem) -> Iterator[Family]:
 
 
 def _network(now: Snapshot) -> Iterator[Family]:
-    """Of the machine, and of pods that have networks of their own."""
+    """Yield network metrics for the host and for pods with their own network."""
     found = [({"id": "/"}, each) for each in now.node.interfaces]
     for pod in now.pods:
         if pod.interface is not None:
@@ -169,7 +169,7 @@ def _network(now: Snapshot) -> Iterator[Family]:
 
 
 def own(now: Snapshot, terminations: Mapping[tuple[str, str, str], int]) -> list[Family]:
-    """/metrics: of the kubelet itself. `terminations`: by kind of container, exit code, reason."""
+    """Return the kubelet's own families. `terminations` is by container type, code and reason."""
     running = sum(len(p.containers) for p in now.pods)
     return [
         Family("kubelet_node_name", "gauge", "The node's name. The count is always 1.",
@@ -196,7 +196,7 @@ _VOLUME_FAMILIES = (
 
 
 def volumes(now: Snapshot) -> Iterator[Family]:
-    """Of claims; one that several pods of the node use is counted once."""
+    """Yield claim usage. A claim that several pods use is reported once."""
     found = {volume.claim: volume for p in now.pods for volume in p.volumes if volume.claim}
     for name, help_, field in _VOLUME_FAMILIES if found else ():
         samples = []
@@ -208,7 +208,7 @@ def volumes(now: Snapshot) -> Iterator[Family]:
 
 
 def shipped(now: Snapshot) -> list[Family]:
-    """All metrics of the pages, each name once; those of containers under cadvisor's names."""
+    """Return all families once each. Container metrics use cAdvisor's names."""
     found = [*resource(now), *volumes(now), *cadvisor(now)]
     return list({family.name: family for family in found}.values())
 

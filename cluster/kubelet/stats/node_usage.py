@@ -1,6 +1,6 @@
-"""What the machine uses, from /proc and the file system of the kubelet's folder.
+"""Reads the host's usage from /proc and from the file system of the kubelet's directory.
 
-Nodes that share a machine all report the whole of it, as they report its whole capacity.
+Nodes that share a host each report its total usage, just as they report its total capacity.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class FileSystem:
 
 @dataclass(frozen=True)
 class Traffic:
-    """In one direction, as /proc/net/dev counts it."""
+    """The counters of one direction in /proc/net/dev."""
 
     bytes: int
     packets: int
@@ -42,13 +42,13 @@ class Interface:
     sent: Traffic
 
     def reversed(self, name: str) -> Interface:
-        """The other end of the same cable."""
+        """Return the counters as seen from the other end of the veth pair."""
         return Interface(name, received=self.sent, sent=self.received)
 
 
 @dataclass(frozen=True)
 class NodeUsage:
-    """`cpu_ns`: of all processors, since the machine was started at `booted_at_s`."""
+    """The host's usage. `cpu_ns` covers all CPUs since the boot at `booted_at_s`."""
 
     cpu_ns: int
     booted_at_s: float
@@ -64,12 +64,12 @@ class NodeUsage:
 
     @property
     def working_set_bytes(self) -> int:
-        """All that cannot be had back at once."""
+        """The memory that cannot be reclaimed immediately."""
         return self.memory_bytes - self.available_bytes
 
 
 def read(folder: str) -> NodeUsage:
-    """`folder`: where the kubelet keeps its pods."""
+    """Read the host's usage. `folder` is the kubelet's data directory."""
     cpu_ns, booted_at_s = _processors()
     memory_bytes, available_bytes = memory()
     return NodeUsage(
@@ -104,13 +104,13 @@ def _memory_bytes() -> dict[str, int]:
 
 
 def swap() -> tuple[int, int]:
-    """Bytes that there are, and that are free."""
+    """Return the total and free swap in bytes."""
     found = _memory_bytes()
     return found.get("SwapTotal", 0), found.get("SwapFree", 0)
 
 
 def memory() -> tuple[int, int]:
-    """Bytes that there are, and that are available."""
+    """Return the total and available memory in bytes."""
     found = _memory_bytes()
     total, available = found["MemTotal"], found["MemAvailable"]
     allowed = allowance.memory()

@@ -1,4 +1,4 @@
-"""The pages, measured when they are asked for."""
+"""Serves the stats and metrics pages, measuring on demand."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from cluster.kubelet.stats.terminations import Terminations
 from cluster.machinery.meta import Object
 
 Page = Callable[[], Awaitable[tuple[bytes, str]]]
-"""Gives a body and its content type."""
+"""Returns a body and its content type."""
 
 KEPT_S = 1.0
-"""Several askers at once share one measurement."""
+"""Requests within this time share one measurement."""
 BASE_S = 10.0
-"""Rates of the summary are over about this span."""
+"""The approximate window for the summary's rates."""
 
 
 async def _no_volumes(_uid: str) -> tuple[VolumeUsage, ...]:
@@ -51,8 +51,10 @@ class StatsPages:
         groups: PodGroups | None = None,
         more: Callable[[], Iterable[str]] = tuple,
     ) -> None:
-        """`folder`: where the kubelet keeps its pods; `volumes`: of the pod with this uid; `more`:
-        lines of /metrics that others have."""
+        """`folder` is the data directory, and `volumes` returns a pod's volume usage by UID.
+
+        `more` returns other components' lines for /metrics.
+        """
         self._volumes, self._terminations = volumes, terminations or Terminations()
         self._seams, self._runtime, self._pods = seams, runtime, pods
         self._name, self._folder, self._groups = node_name, folder, groups
@@ -91,7 +93,7 @@ class StatsPages:
         return exposition.text(families) + "\n".join(more).encode(), exposition.TYPE
 
     async def measured(self) -> Snapshot:
-        """At most `KEPT_S` old."""
+        """Return a snapshot that is at most `KEPT_S` old."""
         async with self._measuring:
             newest, now_s = self._newest, self._seams.clock.wall()
             if newest is not None and 0 <= now_s - newest.at_s < KEPT_S:
@@ -121,7 +123,7 @@ class StatsPages:
         return Snapshot(self._seams.clock.wall(), self._name, node, tuple(pods))
 
     def _interface(self, uid: str, links: Mapping[str, Interface]) -> Interface | None:
-        """Of the pod, as the node's end of its link tells: what one sends the other receives."""
+        """Return a pod's counters from the node's end of its veth pair."""
         if not isinstance(self._runtime, Networked) or not (path := self._runtime.network(uid)):
             return None
         node_end = links.get(link_name(path))

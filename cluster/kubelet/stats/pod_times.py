@@ -1,4 +1,4 @@
-"""How long a node takes to look after its pods, and to start them."""
+"""Histograms of pod start and pod worker durations."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ from cluster.machinery.histogram import Histogram
 
 STARTS_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900,
             1200, 1800, 2700, 3600)  # fmt: skip
-"""Upper bounds of buckets: upstream's."""
+"""Upstream's histogram buckets."""
 START, PASS = "kubelet_pod_start_duration_seconds", "kubelet_pod_worker_duration_seconds"
 
 
 class PodTimes:
     def __init__(self) -> None:
         self.starts = Histogram(STARTS_S)
-        """From when the kubelet first sees a pod until it runs."""
+        """The time from when the kubelet first sees a pod until it runs."""
         self.passes = {"create": Histogram(), "sync": Histogram()}
-        """Of a pod's worker: its first one, and all others."""
+        """The durations of a pod worker's first pass and of its later passes."""
 
     def lines(self) -> Iterator[str]:
-        """Prometheus text."""
+        """Yield the metrics as Prometheus text."""
         yield f"# TYPE {START} histogram"
         yield from self.starts.lines(START, "")
         yield f"# TYPE {PASS} histogram"

@@ -1,6 +1,6 @@
-"""How long processes had to wait for cpu, memory and disks (the kernel's PSI).
+"""Reads pressure stall information (PSI) for CPU, memory and I/O.
 
-The machine tells it in /proc/pressure, control groups v2 in files of their own.
+The host's is in /proc/pressure, and each cgroup v2 has its own files.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ RESOURCES = ("cpu", "memory", "io")
 
 @dataclass(frozen=True)
 class Stall:
-    """`avg10`, `avg60`, `avg300`: percent of the last so many seconds."""
+    """Stall time in total, and as a percentage of the last 10, 60 and 300 seconds."""
 
     total_us: int = 0
     avg10: float = 0.0
@@ -26,14 +26,14 @@ class Stall:
 
 @dataclass(frozen=True)
 class Pressure:
-    """While `some` process waited, and while all did (`full`)."""
+    """The time during which `some` processes were stalled, and all of them (`full`)."""
 
     some: Stall = Stall()
     full: Stall = Stall()
 
 
 Pressures = Mapping[str, Pressure]
-"""By resource; without those that the kernel does not tell of."""
+"""Pressure by resource, for the resources that the kernel reports."""
 NONE: Pressures = {}
 
 
@@ -44,7 +44,7 @@ def of_machine() -> Pressures:
 def of_pod(
     groups: PodGroups | None, uid: str, container_ids: Iterable[str]
 ) -> tuple[Pressures, Mapping[str, Pressures]]:
-    """Of the pod as a whole, and by container id."""
+    """Return the pressure of a pod and of each container by ID."""
     path = groups.path(uid) if groups is not None and groups.tree.version == 2 else ""
     if groups is None or not path:
         return NONE, {}
@@ -54,7 +54,7 @@ def of_pod(
         container_id: _of_group(below)
         for container_id in container_ids
         for name, below in by_name.items()
-        if container_id in name  # container runtimes put their own name before it
+        if container_id in name  # Container runtimes prefix their own name.
     }
     return _of_group(folder), found
 
@@ -69,13 +69,13 @@ def _read(files: Mapping[str, str]) -> Pressures:
         try:
             with open(path, encoding="utf-8") as file:
                 found[name] = parse(file.read())
-        except OSError:  # the group is gone, or the kernel was told not to measure it
+        except OSError:  # The cgroup is gone, or PSI is disabled.
             continue
     return found
 
 
 def parse(text: str) -> Pressure:
-    """`some avg10=0.00 avg60=0.00 avg300=0.00 total=0`, and a line for `full`."""
+    """Parse `some avg10=0.00 avg60=0.00 avg300=0.00 total=0` and the line for `full`."""
     found = {}
     for line in text.splitlines():
         kind, *pairs = line.split()

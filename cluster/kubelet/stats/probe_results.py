@@ -1,4 +1,4 @@
-"""How the probes of a node's pods have ended: `/metrics/probes`."""
+"""Counts probe results for `/metrics/probes`."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ _TOTAL, _DURATION = "prober_probe_total", "prober_probe_duration_seconds"
 
 
 class ProbeResults:
-    """Of one pod, over all restarts of its containers."""
+    """One pod's probe results, across container restarts."""
 
     def __init__(self) -> None:
         self.counts: Counter[tuple[str, str, str]] = Counter()
-        """By container, kind of probe and result."""
+        """Counts by container, probe type and result."""
         self.durations: dict[tuple[str, str], Histogram] = {}
-        """Of those that succeeded, by container and kind of probe."""
+        """The durations of successful probes, by container and probe type."""
 
     def note(self, container: str, kind: str, succeeded: bool, duration_s: float) -> None:
-        """`kind`: startup, liveness or readiness."""
+        """Record a result. `kind` is startup, liveness or readiness."""
         self.counts[container, kind, "successful" if succeeded else "failed"] += 1
         if succeeded:
             self.durations.setdefault((container, kind), Histogram()).observe(duration_s)
 
 
 async def page(pods: Iterable[tuple[Object, ProbeResults]]) -> tuple[bytes, str]:
-    """Each pod with its results, as Prometheus text."""
+    """Format the results of these pods as Prometheus text."""
     known = list(pods)
     lines = [f"# HELP {_TOTAL} Probes of containers, by their result.", f"# TYPE {_TOTAL} counter"]
     lines += [line for pod, results in known for line in _counts(pod, results)]

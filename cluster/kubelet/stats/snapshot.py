@@ -1,4 +1,4 @@
-"""What was measured at one moment, and the rates between two of them (pure)."""
+"""Usage snapshots, and the rates between two of them. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.kubelet.stats.pressure import Pressures
 from cluster.machinery.meta import Object
 
 MIN_RATE_S = 1.0
-"""Shorter spans say nothing: ticks are a hundredth of a second."""
+"""Shorter windows are too imprecise, since CPU time is counted in 10 ms ticks."""
 
 
 @dataclass(frozen=True)
@@ -23,7 +23,7 @@ class ContainerUsage:
 
 @dataclass(frozen=True)
 class VolumeUsage:
-    """Of a volume that stands for a pod; `claim`: its key, "" where there is none."""
+    """The usage of a pod's mounted volume. `claim` is its claim's key, or ""."""
 
     name: str
     claim: str
@@ -36,13 +36,13 @@ class VolumeUsage:
 
 @dataclass(frozen=True)
 class PodUsage:
-    """Of one pod: `containers` are those that run. Sums are of them."""
+    """A pod's usage. `containers` holds the running containers, which the totals cover."""
 
     pod: Object
     containers: tuple[ContainerUsage, ...]
     volumes: tuple[VolumeUsage, ...] = ()
     interface: Interface | None = None
-    """Of a pod with a network of its own."""
+    """Set if the pod has its own network."""
     pressure: Pressures = field(default_factory=dict)
 
     @property
@@ -74,7 +74,7 @@ class PodUsage:
 
 @dataclass(frozen=True)
 class Snapshot:
-    """`at_s`: wall seconds."""
+    """The usage of the node and its pods at the Unix time `at_s`."""
 
     at_s: float
     node_name: str
@@ -82,13 +82,13 @@ class Snapshot:
     pods: tuple[PodUsage, ...]
 
     def processor_times(self) -> dict[str, int]:
-        """Nanoseconds, by container id; the node under ""."""
+        """Return CPU nanoseconds by container ID, with the node's under ""."""
         found = {c.container.container_id: c.usage.cpu_ns for p in self.pods for c in p.containers}
         return found | {"": self.node.cpu_ns}
 
 
 def rates(now: Snapshot, before: Snapshot | None) -> Mapping[str, int]:
-    """Nanoseconds of processor time a second, under the keys of `processor_times`."""
+    """Return CPU usage in nanocores, with the keys of `processor_times`."""
     if before is None or now.at_s - before.at_s < MIN_RATE_S:
         return {}
     span_s, old = now.at_s - before.at_s, before.processor_times()

@@ -1,4 +1,4 @@
-"""/stats/summary, as upstream's stats.k8s.io/v1alpha1 (pure)."""
+"""Builds /stats/summary in upstream's stats.k8s.io/v1alpha1 format. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.meta import Object
 
 
 def document(now: Snapshot, rates: Mapping[str, int]) -> Object:
-    """`rates`: see `snapshot.rates`."""
+    """Build the summary. For `rates`, see `snapshot.rates`."""
     at = meta.format_time(now.at_s)
     node, pods = _node(now.node_name, now.node, at, rates), [_pod(p, at, rates) for p in now.pods]
     if now.node.swap_bytes:
@@ -60,7 +60,7 @@ def _node(name: str, node: NodeUsage, at: str, rates: Mapping[str, int]) -> Obje
 
 
 def _network(interfaces: Sequence[Interface], at: str) -> Object:
-    """The first one stands for all."""
+    """Build network stats. The first interface is reported as the default one."""
     every = [
         {
             "name": each.name,
@@ -132,7 +132,7 @@ def _psi(pressure: Pressures, resource: str) -> Object:
 
 
 def _stall(stall: Stall) -> Object:
-    """In microseconds, as upstream's kubelet passes on what the kernel says."""
+    """Build stall stats. As upstream, the total is the kernel's value in microseconds."""
     averages = {"avg10": stall.avg10, "avg60": stall.avg60, "avg300": stall.avg300}
     return {"total": stall.total_us, **averages}
 

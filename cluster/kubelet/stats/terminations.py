@@ -1,4 +1,4 @@
-"""How many containers of a node have ended."""
+"""Counts the terminated containers of a node."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _KINDS = {
 class Terminations:
     def __init__(self) -> None:
         self.counts: Counter[tuple[str, str, str]] = Counter()
-        """By kind of container, exit code and reason."""
+        """Counts by container type, exit code and reason."""
 
     def note(self, old: Object, new: Object) -> None:
-        """Count the containers that had not ended in the `old` status of a pod."""
+        """Count the containers that have terminated since a pod's `old` status."""
         for part, kind in _KINDS.items():
             before = {status["name"] for status in old.get(part) or () if _end(status)}
             for status in new.get(part) or ():

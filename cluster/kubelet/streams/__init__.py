@@ -1,6 +1,6 @@
-"""Exec, attach and port-forward: what clients send over upgraded connections, and whom it reaches.
+"""The kubelet's exec, attach and port-forward protocols.
 
-Belongs here: the remote command protocols (SPDY v4 to v1, WebSocket v5, v4, and those in base64)
-and the port-forward protocols. Does not belong here: frames (`cluster.streaming`), and how a
-command runs in a container (`runtimes.interactive`).
+This package implements the remote command protocols (SPDY v1 to v4, WebSocket v4, v5 and their
+base64 variants) and the port-forward protocols. Framing is in `cluster.streaming`, and
+`runtimes.interactive` runs the commands.
 """

@@ -1,4 +1,4 @@
-"""The client's side of a remote command, whatever it speaks."""
+"""The protocol-independent interface to the client of a remote command."""
 
 from __future__ import annotations
 
@@ -8,47 +8,47 @@ from typing import Protocol
 from cluster.kubelet.streams.statuses import Status
 
 Size = tuple[int, int]
-"""Columns and rows of a terminal."""
+"""A terminal's columns and rows."""
 
 
 class ClientLeft(ConnectionError):
-    """The connection ended before the command did."""
+    """The connection closed before the command finished."""
 
 
 class CommandClient(Protocol):
-    """Streams that were not asked for are never used."""
+    """A connected client. Only the streams that it requested are used."""
 
     async def opened(self) -> None:
-        """Until all streams are there. Raises TimeoutError, ConnectionError."""
+        """Wait until all streams are open. Raises TimeoutError or ConnectionError."""
         ...
 
     async def read_input(self) -> bytes:
-        """For standard input; b"" when the client has closed it."""
+        """Return data for stdin, or b"" when the client has closed it."""
         ...
 
     async def write_output(self, data: bytes, *, error: bool) -> None:
-        """To standard output, or error. Waits for the client. Raises ConnectionError."""
+        """Write to stdout or stderr, waiting for the client. Raises ConnectionError."""
         ...
 
     async def next_size(self) -> Size | None:
-        """The next size of the terminal; None if there will be none."""
+        """Return the next terminal size, or None if there will be no more."""
         ...
 
     async def finish(self, status: Status) -> None:
-        """Tell how it ended, and say goodbye."""
+        """Send the final status and close the streams."""
         ...
 
     async def ping(self) -> None:
-        """Something to write, so that a client that has gone is noticed."""
+        """Send a ping, so that a disconnected client is detected."""
         ...
 
     async def left(self) -> None:
-        """Returns when the client has gone."""
+        """Wait until the client has disconnected."""
         ...
 
 
 def parse_size(data: bytes) -> Size | None:
-    """From `{"Width": 80, "Height": 24}`; None for anything else."""
+    """Parse `{"Width": 80, "Height": 24}`, or return None for anything else."""
     try:
         found = json.loads(data)
         return int(found["Width"]), int(found["Height"])

@@ -1,4 +1,4 @@
-"""Port-forward: connections to a pod's address, each a pair of streams (data and error)."""
+"""Port forwarding. Each connection to the pod uses a data stream and an error stream."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from cluster.streaming.spdy.session import Session
 
 SPDY_PROTOCOL = "portforward.k8s.io"
 TUNNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io"
-"""SPDY in the messages of a WebSocket."""
+"""SPDY tunnelled through WebSocket messages."""
 STREAMS_MAX = 1024
 PAIR_TIMEOUT_S = 30.0
 _AFTER_END_S = 1.0
 
 
 class Duplex(Protocol):
-    """The client's side of one forwarded connection."""
+    """The client side of one forwarded connection."""
 
     async def read(self) -> bytes: ...
 
@@ -33,15 +33,15 @@ class Duplex(Protocol):
 
 
 class PodUnreachable(Exception):
-    """The pod cannot be reached; the message is for the client."""
+    """The pod cannot be reached. The message is sent to the client."""
 
 
 Dial = Callable[[int], Awaitable[Link]]
-"""To a port of the pod. Raises PodUnreachable."""
+"""Connects to a port of the pod. Raises PodUnreachable."""
 
 
 async def carry(client: Duplex, pod: Link) -> None:
-    """Both ways. Once the pod has sent its last, little is waited for what the client sends."""
+    """Copy data in both directions. After the pod closes, wait only briefly for the client."""
     try:
         async with alongside(_up(client, pod)) as up:
             with contextlib.suppress(ConnectionError):
@@ -61,7 +61,7 @@ async def _up(client: Duplex, pod: Link) -> None:
 
 
 class SpdyPortForward:
-    """Streams come in pairs with the headers `streamtype`, `port` and `requestid`."""
+    """Port forwarding over SPDY. Streams have the headers `streamtype`, `port`, `requestid`."""
 
     def __init__(self, channel: Channel, dial: Dial, clock: Clock) -> None:
         self._dial, self._clock = dial, clock
@@ -71,7 +71,7 @@ class SpdyPortForward:
         self._tasks = Tasks(clock)
 
     async def run(self) -> None:
-        """Until the client leaves. Raises SpdyError, ConnectionError."""
+        """Serve until the client disconnects. Raises SpdyError or ConnectionError."""
         self._spawn(self._pings())
         try:
             await self._connection.run()
@@ -103,7 +103,7 @@ class SpdyPortForward:
             self._spawn(self._forward(data, error))
 
     async def _give_up(self, request: str, stream: Stream) -> None:
-        """A stream whose partner never comes is not kept."""
+        """Reset a stream whose partner does not arrive in time."""
         await self._clock.sleep(PAIR_TIMEOUT_S)
         if self._waiting.get(request) is stream:
             del self._waiting[request]
@@ -125,7 +125,7 @@ class SpdyPortForward:
 
 
 class _Finishing:
-    """The end of the data ends the error stream too: clients wait for both."""
+    """Closes the error stream together with the data stream, because clients wait for both."""
 
     def __init__(self, data: Stream, error: Stream) -> None:
         self.read, self.write = data.read, data.write

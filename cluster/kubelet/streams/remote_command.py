@@ -1,4 +1,4 @@
-"""Between a client's streams and those of a command: both ways, until either ends."""
+"""Connects a client's streams to a command's until either side finishes."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from cluster.kubelet.streams.client import ClientLeft, CommandClient
 STREAMS_TIMEOUT_S = 30.0
 PING_S = 10.0
 GOODBYE_S = 600.0
-"""For a client that reads slowly what was said last."""
+"""How long a slow client may take to read the final output."""
 
 
 async def serve(
     client: CommandClient, start: Callable[[], Awaitable[Running]], clock: Clock, what: str
 ) -> None:
-    """Run to the end and tell the client. `what` fails, if it does, in the message for it."""
+    """Run a command and send its final status. `what` names the operation in errors."""
     async with asyncio.timeout(STREAMS_TIMEOUT_S):
         await client.opened()
     try:
@@ -34,7 +34,7 @@ async def serve(
     has_input = running.stdin is not None
     try:
         status = statuses.exited(await carry(client, running, clock))
-    except RuntimeFailure as error:  # some runtimes can tell only at the end
+    except RuntimeFailure as error:  # Some runtimes report start failures only at the end.
         status = statuses.failed(f"error {what}: {error.message}")
     finally:
         await running.close()
@@ -44,7 +44,7 @@ async def serve(
 async def _goodbye(
     client: CommandClient, status: statuses.Status, *, has_input: bool = False
 ) -> None:
-    """The client closes the connection: were we the first, it might lose what is on its way."""
+    """Wait for the client to close first, so that it does not lose output in flight."""
     async with alongside(*([_discard(client)] if has_input else [])):
         await client.finish(status)
         with contextlib.suppress(TimeoutError):
@@ -53,13 +53,13 @@ async def _goodbye(
 
 
 async def _discard(client: CommandClient) -> None:
-    """Keep reading, so that unread input neither stops the connection nor hides its end."""
+    """Discard input, so that it neither blocks the connection nor hides its closing."""
     while await client.read_input():
         pass
 
 
 async def carry(client: CommandClient, running: Running, clock: Clock) -> int:
-    """The exit code. Raises ClientLeft, ConnectionError."""
+    """Copy the streams and return the exit code. Raises ClientLeft or ConnectionError."""
     ending: list[Coroutine[Any, Any, Any]] = [running.wait()]
     if running.stdout is not None:
         ending.append(_output(client, running.stdout, error=False))
@@ -74,7 +74,7 @@ async def carry(client: CommandClient, running: Running, clock: Clock) -> int:
         while missing := [task for task in ended if not task.done()]:
             await asyncio.wait([*missing, left], return_when=asyncio.FIRST_COMPLETED)
             if left.done() and not all(task.done() for task in ended):
-                raise ClientLeft("the client left before the command ended")
+                raise ClientLeft("the client disconnected before the command finished")
             for task in ended:
                 if task.done():
                     task.result()
@@ -88,7 +88,7 @@ async def _output(client: CommandClient, source: Output, *, error: bool) -> None
 
 
 async def _input(client: CommandClient, running: Running) -> None:
-    """A command that does not read any more does not end because of that."""
+    """Copy stdin. The command keeps running if it stops reading."""
     assert running.stdin is not None
     with contextlib.suppress(ConnectionError):
         while data := await client.read_input():
@@ -103,7 +103,7 @@ async def _sizes(client: CommandClient, running: Running) -> None:
 
 
 async def _pings(client: CommandClient, clock: Clock) -> None:
-    """A client may go while its input is not being read, and then only writing shows it."""
+    """Ping the client. While its input is not read, only a write detects a disconnect."""
     with contextlib.suppress(ConnectionError):
         while True:
             await clock.sleep(PING_S)

@@ -1,4 +1,4 @@
-"""The kubelet's paths that stream: /exec, /attach, /portForward and /run."""
+"""The kubelet's streaming endpoints: /exec, /attach, /portForward and /run."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from cluster.streaming.spdy.errors import SpdyError
 from cluster.streaming.websocket import HandshakeRefused, WebSocket, WebSocketChannel
 
 IDLE_S = 4 * 3600.0
-"""streamingConnectionIdleTimeout of upstream's kubelet."""
+"""Upstream's streamingConnectionIdleTimeout."""
 CONNECTIONS_MAX = 1000
 AFTER_CLIENT_S = 1.0
 DIAL_TIMEOUT_S = 10.0
@@ -36,7 +36,7 @@ Start = Callable[[], Awaitable[Running]]
 
 
 class Pods(Protocol):
-    """What has to be known of the pods."""
+    """The pod state that the endpoints need."""
 
     def pod_objects(self) -> list[dict[str, Any]]: ...
 
@@ -48,7 +48,7 @@ class Pods(Protocol):
 
 
 class NotHere(Exception):
-    """No such pod or container, or it does not run; `code` is of the answer."""
+    """The pod or container is missing or not running. `code` is the HTTP status."""
 
     def __init__(self, message: str, code: int = 404) -> None:
         super().__init__(message)
@@ -56,7 +56,7 @@ class NotHere(Exception):
 
 
 class Streams:
-    """`idle_s`: close a connection after this time without data."""
+    """Serves the endpoints, and closes connections that are idle for `idle_s`."""
 
     def __init__(
         self, seams: Seams, pods: Pods, runtime: Interactive | None, idle_s: float = IDLE_S
@@ -65,7 +65,7 @@ class Streams:
         self._open = 0
 
     async def handle(self, request: Request) -> Response | Upgrade:
-        """For a path with one of PREFIXES: `/KIND/NAMESPACE/POD[/UID][/CONTAINER]`."""
+        """Handle `/KIND/NAMESPACE/POD[/UID][/CONTAINER]`, for one of PREFIXES."""
         kind, namespace, pod, *rest = (*request.path.strip("/").split("/"), "", "")
         rest = [part for part in rest if part]
         try:
@@ -169,7 +169,7 @@ class Streams:
         )
 
     def _network(self, namespace: str, name: str) -> str:
-        """As the runtime has it: "" for a pod that shares the node's."""
+        """Return a pod's network namespace, or "" if it uses the node's."""
         if not isinstance(self._runtime, Networked):
             return ""
         every = (pod["metadata"] for pod in self._pods.pod_objects())
@@ -177,7 +177,7 @@ class Streams:
         return self._runtime.network(uids[0]) if uids else ""
 
     async def _dial(self, network: str, address: str, port: int, pod: str) -> Link:
-        """Within a pod's own network its loopback addresses count, too."""
+        """Connect to a pod's port. In its own network, loopback addresses are tried too."""
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_S):
                 if network:
@@ -218,7 +218,7 @@ class Streams:
     async def _run(
         self, runtime: Interactive, container_id: str, command: Sequence[str]
     ) -> Response:
-        """Output and error of a command, at its end."""
+        """Run a command and return its combined output."""
         if not command or command == [""]:
             raise NotHere("you must specify a command in `cmd`", 400)
         result = await runtime.exec(
@@ -234,7 +234,7 @@ class Streams:
 
 
 async def _gone(link: Link) -> None:
-    """What waits for somebody to read its input would not notice by itself."""
+    """Wait for the link to close, which a task blocked on its input would not notice."""
     await link.closed.wait()
 
 
@@ -246,7 +246,7 @@ async def _forward(forward: SpdyPortForward) -> None:
 
 
 def wanted_streams(values: Mapping[str, list[str]]) -> StreamOptions:
-    """From `input`, `output`, `error` and `tty`; a terminal has no standard error of its own."""
+    """Parse `input`, `output`, `error` and `tty`. A terminal has no separate stderr."""
 
     def flag(name: str) -> bool:
         return values.get(name, ["0"])[-1].lower() in ("1", "t", "true")
@@ -256,7 +256,7 @@ def wanted_streams(values: Mapping[str, list[str]]) -> StreamOptions:
 
 
 def spdy_protocol(headers: Mapping[str, str], supported: Sequence[str]) -> str:
-    """The client's first version that is supported. Raises HandshakeRefused."""
+    """Return the client's first supported protocol version. Raises HandshakeRefused."""
     if headers.get("upgrade", "").strip().lower() != SPDY:
         raise HandshakeRefused("unable to upgrade: missing upgrade headers in request")
     listed = headers.get("x-stream-protocol-version", "").split(",")
@@ -272,7 +272,7 @@ def spdy_headers(protocol: str) -> dict[str, str]:
 
 
 def port_numbers(values: Mapping[str, list[str]]) -> list[int]:
-    """From `port`, which may be given several times or hold a list. Raises HandshakeRefused."""
+    """Parse `port`, which may be repeated or comma-separated. Raises HandshakeRefused."""
     texts = [text for given in values.get("port", []) for text in given.split(",")]
     if not texts or len(texts) > legacy.PORTS_MAX:
         raise HandshakeRefused(f'query parameter "port" is required, at most {legacy.PORTS_MAX}')

@@ -1,4 +1,4 @@
-"""Remote commands over SPDY: one stream each, named by its header `streamtype`."""
+"""Remote commands over SPDY. The `streamtype` header identifies each stream."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class SpdyCommandClient:
         async with alongside(self._all_there.wait()) as waiting:
             await asyncio.wait([*waiting, self._running], return_when=asyncio.FIRST_COMPLETED)
         if not self._all_there.is_set():
-            raise ClientLeft("the connection ended before all streams were there")
+            raise ClientLeft("the connection closed before all streams were open")
 
     async def read_input(self) -> bytes:
         return await self._streams["stdin"].read()

@@ -1,4 +1,4 @@
-"""The exit status of a command in the error stream of the remote command protocols (pure)."""
+"""Builds the exit status for the error stream of the remote command protocols. Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ SUCCESS: Status = {"metadata": {}, "status": "Success"}
 
 
 def exited(code: int) -> Status:
-    """Of a command; clients take the exit code from the cause."""
+    """Build a command's status. Clients read the exit code from its cause."""
     if code == 0:
         return SUCCESS
     return {

@@ -1,4 +1,4 @@
-"""Remote commands over WebSocket: the first byte of each message says which stream it is of."""
+"""Remote commands over WebSocket. The first byte of each message identifies its stream."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class WebSocketCommandClient:
         self._reading = self._tasks.run("websocket", self._read())
 
     async def opened(self) -> None:
-        """All channels are there from the start; an empty message tells the client so."""
+        """Send an empty message, which signals that all channels are open."""
         await self._send(STDOUT, b"")
 
     async def _read(self) -> None:
@@ -61,7 +61,7 @@ class WebSocketCommandClient:
             return
 
     async def _take(self, piece: Piece) -> None:
-        """Input is passed on as it comes; what is short, or in base64, is put together first."""
+        """Handle a fragment. Input is streamed; control and base64 messages are reassembled."""
         data = piece.data
         if self._channel is None and data:
             self._channel, data = data[0], data[1:]
@@ -90,7 +90,7 @@ class WebSocketCommandClient:
             await self._input.put(b"")
 
     async def read_input(self) -> bytes:
-        """Before v5 input cannot be closed: it goes on until the client leaves."""
+        """Return data for stdin. Before v5, input stays open until the client disconnects."""
         if self._input_ended:
             return b""
         data = await self._input.get()
@@ -113,7 +113,7 @@ class WebSocketCommandClient:
         return size
 
     async def finish(self, status: Status) -> None:
-        """Before v4 only a failure is told, in words."""
+        """Send the final status. Before v4, only failures are sent, as plain text."""
         if self._protocol.startswith(("v4", "v5")):
             await self._send(ERROR, json.dumps(status).encode())
         elif status["status"] != "Success":

@@ -1,7 +1,7 @@
-"""Port-forward over WebSocket without SPDY: for each port in the query a data and an error channel.
+"""Port forwarding over plain WebSocket, with a data and an error channel for each port.
 
-Channel 2n carries the data of port n, 2n+1 its error; the first message of each, sent by us, is
-the port as two bytes, little endian. Ends cannot be told apart from the end of the connection.
+Channel 2n is the data of port n, and 2n+1 its errors. We start each channel with the port as two
+little-endian bytes. A channel cannot be closed separately from the connection.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class _Channel:
         await self._owner.send(self._number, data)
 
     async def finish(self) -> None:
-        """There is no way to say so."""
+        """Do nothing, because this protocol has no half-close."""
 
 
 class WebSocketPortForward:
@@ -52,7 +52,7 @@ class WebSocketPortForward:
         self._held = b""
 
     async def run(self) -> None:
-        """Until the client leaves, or all ports have ended."""
+        """Serve until the client disconnects or all ports have closed."""
         forwards = asyncio.gather(*(self._forward(n) for n in range(len(self._ports))))
         async with alongside(forwards, self._read(), self._pings()) as [forwarding, reading, _]:
             await asyncio.wait([reading, forwarding], return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""Volumes: what is in them (`payload`, pure), how files are put there, and where they are mounted.
+"""Pod volumes: their contents (`payload`, pure), how they are written and where they mount.
 
-Does not belong here: mounting itself, which happens inside the container (`runtimes.helpers`).
+Mounting them inside a container is done by `runtimes.helpers`.
 """

@@ -1,7 +1,7 @@
-"""Replaces all files of a volume in one step, as upstream's AtomicWriter.
+"""Replaces all files of a volume atomically, like upstream's AtomicWriter.
 
-The files are in a folder named by `..data`, a link that is swapped by rename; the names that
-users see are links through it. A reader sees all of the old or all of the new.
+The files are in a directory that the link `..data` points to, and the link is swapped by a rename.
+The visible names are links through it, so a reader sees either all old or all new files.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ class File:
     data: bytes
     mode: int = 0o644
     owner: int = 0
-    """Who else than root it belongs to; without root it is always the kubelet's."""
+    """The file's owner. On a node without root, it is always the kubelet's user."""
 
 
 def write(folder: str, files: Mapping[str, File]) -> bool:
-    """Make the volume hold exactly `files` (relative path -> file). False if it did already."""
+    """Make the volume hold exactly `files`, by relative path. Return False if it already did."""
     for path in files:
         parts = path.split("/")
         if path.startswith(("/", "..")) or ".." in parts or not all(parts):
@@ -48,7 +48,7 @@ def write(folder: str, files: Mapping[str, File]) -> bool:
 
 
 def read(folder: str) -> dict[str, File] | None:
-    """What the volume holds; None before the first write."""
+    """Return the volume's files, or None before the first write."""
     base = _current(folder)
     if base is None:
         return None

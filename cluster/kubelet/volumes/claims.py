@@ -14,7 +14,7 @@ _BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 
 
 def claim_name(pod: Object, volume: Object) -> str:
-    """Of the claim that the volume stands for; "" for other volumes."""
+    """Return the name of a volume's claim, or "" if it has none."""
     if volume.get("persistentVolumeClaim"):
         return str(volume["persistentVolumeClaim"]["claimName"])
     if volume.get("ephemeral"):
@@ -23,7 +23,7 @@ def claim_name(pod: Object, volume: Object) -> str:
 
 
 async def find(client: Client, pod: Object, volume: Object) -> tuple[Object, Object]:
-    """(claim, PersistentVolume), each as the API has it now. Raises NotReady."""
+    """Get a volume's claim and PersistentVolume from the API server. Raises NotReady."""
     name, namespace = claim_name(pod, volume), pod["metadata"]["namespace"]
     claim = await _get(client, CLAIMS, name, namespace)
     if claim is None:
@@ -51,13 +51,13 @@ async def _get(client: Client, resource: str, name: str, namespace: str = "") ->
         found: Object = await client.get(resource, name, namespace)
         return found
     except ApiError as error:
-        if error.code in (403, 404):  # a node may not know of what nothing of it is related to
+        if error.code in (403, 404):  # A node may read only objects that its pods refer to.
             return None
         raise
 
 
 def check_node(volume: Object, node: Object) -> None:
-    """Raises NotReady where the volume cannot be reached from this node."""
+    """Raise NotReady if the volume's node affinity excludes this node."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required")
     if required is not None and not node_selector.any_term(
         required.get("nodeSelectorTerms") or (), node

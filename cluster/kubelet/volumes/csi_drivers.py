@@ -1,6 +1,6 @@
-"""The CSI drivers that have registered with this node, and their list in the CSINode.
+"""The CSI drivers that have registered with this node, and their entries in the CSINode.
 
-A driver says who it takes this node for, where that is and how many volumes it can have.
+Each driver reports its ID for this node, the node's topology and its volume limit.
 """
 
 from __future__ import annotations
@@ -38,19 +38,19 @@ class CsiDrivers:
         on_change: Callable[[], None],
         period_s: Callable[[str], float | None] = lambda _name: None,
     ) -> None:
-        """`period_s`: how often a driver is to be asked how many volumes it can have."""
+        """`period_s` returns how often to refresh a driver's volume limit."""
         self._client, self._seams, self._node = client, seams, node
         self._on_change, self._period_s = on_change, period_s
         self._asked_s: dict[str, float] = {}
         self._told: dict[str, list[Object]] = {}
-        """By name, the entry of our CSINode; none once a driver is gone."""
+        """Each driver's CSINode entry by name, or an empty list once the driver is gone."""
         self._lock = asyncio.Lock()
-        """Of our CSINode: drivers register at the same time."""
+        """Guards the CSINode, because drivers register concurrently."""
         self._by_socket: dict[Socket, Driver] = {}
         self._tasks = Tasks(seams.clock)
 
     def get(self, name: str) -> Driver | None:
-        """The one that registered last, while another takes its place."""
+        """Return a driver by name. During an upgrade, the latest registration wins."""
         return next((d for d in reversed(self._by_socket.values()) if d.name == name), None)
 
     def start(self) -> None:
@@ -68,7 +68,7 @@ class CsiDrivers:
             await self._seams.clock.sleep(_PERIOD_S)
 
     async def _ask_again(self, driver: Driver) -> None:
-        """Volumes that others have attached to the machine count against the same limit."""
+        """Refresh a driver's volume limit, which other attachments to the host also consume."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
@@ -82,7 +82,7 @@ class CsiDrivers:
             if [entry(driver.name, info)] != self._told.get(driver.name):
                 await self._tell(driver.name, info)
         except (ApiError, ClientError, CsiError) as error:
-            log.warning("CSI driver %s: %s", driver.name, error)
+            log.warning("failed to refresh the node info of CSI driver %s: %s", driver.name, error)
 
     async def add(self, plugin: Plugin) -> None:
         from cluster.csi import csi_pb2
@@ -107,7 +107,7 @@ class CsiDrivers:
         self._on_change()
 
     async def _tell(self, name: str, info: Any) -> None:
-        """Put the driver on our CSINode and its topology on our Node; None takes it off."""
+        """Write a driver's CSINode entry and topology labels, or remove it if `info` is None."""
         async with self._lock:
             await self._write(name, info)
 
@@ -135,7 +135,7 @@ class CsiDrivers:
 
 
 def entry(name: str, info: Any) -> Object:
-    """Of a CSINode's spec.drivers, from a NodeGetInfoResponse."""
+    """Build a CSINode driver entry from a NodeGetInfoResponse."""
     found: Object = {"name": name, "nodeID": info.node_id}
     found["topologyKeys"] = sorted(info.accessible_topology.segments)
     if info.max_volumes_per_node > 0:

@@ -1,7 +1,7 @@
-"""Expands volumes on the node, and reports it in the claim's status.
+"""Expands volumes on the node, and reports the progress in the claim's status.
 
-A resizer that can recover from failures says in `allocatedResourceStatuses` that it is the node's
-turn. The node says there how it goes: what it can never do, the resizer tries with another size.
+A resizer that supports recovery signals the node's turn in `allocatedResourceStatuses`. The node
+reports its progress there, and the resizer retries an infeasible expansion with another size.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _DONE = ("Resizing", "FileSystemResizePending", ERROR)
 
 
 def is_due(claim: Object, volume: Object) -> bool:
-    """Whether the volume is larger than what its claim has been given so far."""
+    """Whether the volume is larger than the capacity in its claim's status."""
     has = ((claim.get("status") or {}).get("capacity") or {}).get("storage") or "0"
     larger = quantity.parse(volume["spec"]["capacity"]["storage"]) > quantity.parse(has)
     return larger and _step(claim) != INFEASIBLE
@@ -38,10 +38,10 @@ def _step(claim: Object) -> str:
 
 
 async def follow(client: Client, plugin: Plugin, wanted: VolumeSpec, placed: MountedVolume) -> None:
-    """Grow what stands here to what the PersistentVolume says, then say so on the claim.
+    """Expand a mounted volume to its PersistentVolume's size, and update the claim.
 
-    What cannot grow while it is used (EBUSY) grows before the next pod uses it: until then the
-    claim says that its resize is pending. Raises NotExpanded for what is tried again.
+    A volume that cannot grow online (EBUSY) stays pending until the next pod mounts it. Raises
+    NotExpanded for errors that are retried.
     """
     claim, volume = wanted.claim, wanted.volume
     if claim is None or volume is None or wanted.read_only or not is_due(claim, volume):
@@ -57,7 +57,7 @@ async def follow(client: Client, plugin: Plugin, wanted: VolumeSpec, placed: Mou
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
-        log.info("volume %s does not grow yet: %s", wanted.identity, error.strerror)
+        log.info("cannot expand volume %s yet: %s", wanted.identity, error.strerror)
     else:
         await _tell(client, claim, _grown(claim, volume))
 
@@ -72,8 +72,10 @@ def _grown(claim: Object, volume: Object) -> Object:
 
 
 async def _failed(client: Client, claim: Object, volume: Object, error: NotExpanded) -> bool:
-    """Report it. Returns whether it is over here: it can never be done, or the user wants another
-    size since it failed before."""
+    """Report a failure, and return whether to stop retrying.
+
+    Retries stop if the expansion is infeasible, or if it failed before and the request has changed.
+    """
     if not error.is_final:
         return False
     asked = claim["spec"]["resources"]["requests"]["storage"]

@@ -1,7 +1,7 @@
-"""The volumes of the embedded provisioner on this node's disk. Blocking: call it in a thread.
+"""Stores the built-in provisioner's volumes on this node's disk. All calls block.
 
-`DATA/local-volumes/HANDLE/` has `data` (a folder), or `image` (a file system of the volume's
-size, or a block device's content) and the mount point or link by which pods get at it.
+`DATA/local-volumes/HANDLE/` holds either the directory `data` or the file `image` (a file system or
+raw block device of the volume's size), and the mount point or link that pods use.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from cluster.kubelet.volumes import mounting
 from cluster.machinery import local_volumes
 
 _LEAST_BYTES = 4 << 20
-"""The smallest file system: it needs room for its journal."""
+"""The smallest file system size, which leaves room for the journal."""
 
 
 class LocalStore:
@@ -30,11 +30,11 @@ class LocalStore:
         return os.path.join(self._root, handle, *parts)
 
     def mount_point(self, handle: str, *, block: bool) -> str:
-        """What stands there is a link to a block device, or a folder, or a link to one."""
+        """Return the path for pods: a link to a block device, a directory, or a link to one."""
         return self.path(handle, "device" if block else "mount")
 
     def make(self, handle: str, size_bytes: int, *, block: bool, limited: bool) -> None:
-        """Bring it about that the volume stands at its mount point."""
+        """Create a volume if needed, and make it available at its mount point."""
         os.makedirs(self.path(handle), mode=0o755, exist_ok=True)
         image, data = self.path(handle, "image"), self.path(handle, "data")
         if block:
@@ -67,7 +67,7 @@ class LocalStore:
         mounting.mount_image(image, target)
         lost = os.path.join(target, "lost+found")
         if os.path.isdir(lost) and not os.listdir(lost):
-            os.rmdir(lost)  # a volume starts out empty, and has nothing but what users put there
+            os.rmdir(lost)  # A new volume must be empty.
             if not os.listdir(target):
                 os.chmod(target, 0o777)
 
@@ -79,7 +79,7 @@ class LocalStore:
             os.symlink("data", link)
 
     def leave(self, handle: str) -> None:
-        """No pod uses it any more: nothing is mounted, and no device shows it."""
+        """Unmount a volume and detach its loop device after the last pod has left."""
         mounting.unmount(self.path(handle, "mount"))
         image = self.path(handle, "image")
         if os.path.lexists(self.path(handle, "device")):
@@ -87,7 +87,7 @@ class LocalStore:
             os.unlink(self.path(handle, "device"))
 
     def grow(self, handle: str, size_bytes: int, *, block: bool) -> int | None:
-        """Its size afterwards; None for a folder."""
+        """Expand a volume and return its new size, or None for a plain directory."""
         image = self.path(handle, "image")
         if not os.path.exists(image):
             return None
@@ -96,7 +96,7 @@ class LocalStore:
         return os.path.getsize(image)
 
     def remove(self, handle: str) -> None:
-        """With all that is in it."""
+        """Delete a volume and all its data."""
         self.leave(handle)
         if left := mounting.below(self.path(handle)):
             raise OSError(f"{left[0]} is still mounted")
@@ -104,7 +104,7 @@ class LocalStore:
 
 
 def detach_all(data_dir: str) -> None:
-    """For the end of a node: block devices that show its files."""
+    """Detach all loop devices of a node that is stopping."""
     store = LocalStore(data_dir)
     for handle in store.held():
         if os.path.lexists(store.path(handle, "device")):

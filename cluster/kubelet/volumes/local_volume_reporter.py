@@ -1,5 +1,7 @@
-"""Reports the `local` volumes on this node's disk as an annotation of the Node, and removes
-released ones. `machinery.local_volumes` describes the annotations."""
+"""Lists this node's `local` volumes in an annotation of the Node, and deletes released ones.
+
+`machinery.local_volumes` describes the annotations.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ class LocalVolumeReporter:
         self._lock = asyncio.Lock()
 
     async def announce(self, handle: str) -> None:
-        """Before anything of the volume is made: whoever releases it knows where it may be."""
+        """Add a volume to the annotation before creating it, so that it can always be found."""
         async with self._lock:
             if self._told is None or handle not in self._told:
                 await self._tell(self._store.held() | (self._told or set()) | {handle})
@@ -34,7 +36,7 @@ class LocalVolumeReporter:
         self._told = held
 
     async def follow(self, node: Object, in_use: Callable[[], set[str]]) -> bool:
-        """Remove what is released and not used here. False: something is to be tried again."""
+        """Delete released volumes that are not in use. Return False if a retry is needed."""
         async with self._lock:
             held = self._store.held()
             told = local_volumes.names_in(node, local_volumes.HELD)
@@ -53,7 +55,7 @@ class LocalVolumeReporter:
         try:
             await asyncio.to_thread(self._store.remove, handle)
         except OSError as error:
-            log.warning("volume %s is released but cannot be removed yet: %s", handle, error)
+            log.warning("failed to remove the released volume %s, will retry: %s", handle, error)
             return False
         log.info("removed the released volume %s", handle)
         return True

@@ -1,4 +1,4 @@
-"""Sets up, updates, mounts and removes the volumes of pods on this node."""
+"""Sets up, updates, mounts and removes the volumes of the pods on this node."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ _FILE_SIZE_BYTES_MAX = 1 << 20
 
 
 class NotMounted(Exception):
-    """A volume of a pod is not there, in upstream's words."""
+    """A pod's volume could not be set up. The message uses upstream's wording."""
 
     def __init__(self, name: str, error: Exception) -> None:
         super().__init__(f'MountVolume.SetUp failed for volume "{name}" : {error}')
 
 
 class VolumeManager:
-    """`DATA/pods/UID/volumes/KIND/NAME`."""
+    """Manages the volumes in `DATA/pods/UID/volumes/KIND/NAME`."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class VolumeManager:
         client: Client | None = None,
         node: Callable[[], Object] = lambda: {"metadata": {"name": ""}},
     ) -> None:
-        """`node`: its Node as it is now, at least with name and labels; `client`: for claims."""
+        """`node` returns the current Node, with at least its labels. `client` reads claims."""
         self._told: list[str] = []
         self._data_dir = data_dir
         self._client, self._node = client, node
@@ -58,11 +58,13 @@ class VolumeManager:
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._verified: set[tuple[str, str]] = set()
         self._made: set[tuple[str, str]] = set()
-        """By this kubelet; those of an earlier one are made once more, a reboot may lie between."""
+        """The volumes that this kubelet has set up. Older ones are redone, in case of a reboot."""
 
     async def set_up(self, pod: Object, objects: payload.Objects) -> None:
-        """Make every volume of the pod hold what it should; safe to repeat, for updates. Raises
-        NotMounted for the first that cannot be set up, or lacks something that may still come."""
+        """Set up or update all volumes of a pod. Idempotent.
+
+        Raises NotMounted for the first volume that fails or is still waiting for something.
+        """
         for volume in pod["spec"].get("volumes") or ():
             try:
                 await self._set_up(pod, volume, objects)
@@ -84,8 +86,7 @@ class VolumeManager:
                 await plugin.check(placed)
 
     def look_again(self, uid: str) -> bool:
-        """Whether the pod has volumes that change with time: of claims, which are then compared
-        with the API once more, and those that are renewed."""
+        """Mark a pod's claim-backed and renewable volumes for a recheck; return if it has any."""
         standing = self._placements.of_pod(uid)
         found = [p for p in standing if p.claim or self._is_renewed(p)]
         self._verified -= {(uid, placed.name) for placed in found}
@@ -166,7 +167,7 @@ class VolumeManager:
         return os.path.join(self._data_dir, "pods", uid, "volumes", kind, volume["name"])
 
     def mounts(self, pod: Object, container: Object, env: Mapping[str, str]) -> list[Mount]:
-        """Sorted so that a mount inside another comes after it."""
+        """Return a container's mounts, with nested mounts after their parents."""
         volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
         found = []
         for index, mount in enumerate(container.get("volumeMounts") or ()):
@@ -209,7 +210,7 @@ class VolumeManager:
         return Mount(source, target, read_only, recursive=recursive)
 
     def _inside(self, pod: Object, mount: Object, outer: Mount) -> list[Mount]:
-        """Other folders of the node that a container finds in this one."""
+        """Return the extra mounts for the node's directories inside this one."""
         placed = self._placements.get(pod["metadata"]["uid"], mount["name"])
         if placed is None or mount.get("subPath") or mount.get("subPathExpr"):
             return []
@@ -220,11 +221,11 @@ class VolumeManager:
         ]
 
     def read(self, pod: Object, name: str, path: str) -> str:
-        """A file of a volume of the pod. Raises ConfigError, OSError, ValueError."""
+        """Read a file in one of the pod's volumes. Raises ConfigError, OSError or ValueError."""
         root = self._standing(pod, name).path
         found = sub_paths.open_inside(root, sub_paths.resolve(root, path, name), make=False)
         try:
-            if not stat.S_ISREG(os.fstat(found).st_mode):  # to open a pipe would take for ever
+            if not stat.S_ISREG(os.fstat(found).st_mode):  # Opening a FIFO would block forever.
                 raise ConfigError(f"{path!r} of volume {name!r} is no file")
             with open(f"/proc/self/fd/{found}", "rb") as file:
                 return file.read(_FILE_SIZE_BYTES_MAX).decode()
@@ -241,7 +242,7 @@ class VolumeManager:
         return os.path.join(self._data_dir, "pods", uid, "volume-subpaths")
 
     async def tear_down(self, uid: str) -> None:
-        """Nothing of the pod stands any more. Raises OSError while something cannot be undone."""
+        """Unmount and remove all volumes of a pod. Raises OSError while any of it fails."""
         await asyncio.to_thread(mounting.unmount, self._sub_paths(uid))
         for placed in self._placements.of_pod(uid):
             plugin = self._plugins.get(placed.plugin)
@@ -261,7 +262,7 @@ class VolumeManager:
             raise OSError(f"{left[0]} is still mounted: its files are not removed")
 
     async def _report(self, names: list[str]) -> None:
-        """node.status.volumesInUse: told before a volume is touched, so that it stays attached."""
+        """Write `status.volumesInUse` before using a volume, so that it stays attached."""
         if self._client is None or names == self._told:
             return
         patch = {"status": {"volumesInUse": names or None}}
@@ -270,16 +271,16 @@ class VolumeManager:
         self._told = names
 
     async def begin(self) -> None:
-        """Say what is in use from before this kubelet: the Node may know otherwise."""
+        """Report the volumes in use from before this kubelet, as the Node may be out of date."""
         self._told = ["unknown"]
         await self._report(self.in_use())
 
     def in_use(self) -> list[str]:
-        """For node.status.volumesInUse: attached volumes that pods use."""
+        """Return the attached volumes that pods use, for `status.volumesInUse`."""
         return sorted({placed.in_use for placed in self._placements.all() if placed.in_use})
 
     async def usage(self, uid: str) -> tuple[VolumeUsage, ...]:
-        """How full the volumes of a pod's claims are."""
+        """Measure the volumes of a pod's claims."""
         found = []
         for placed in self._placements.of_pod(uid):
             if placed.claim and self._placements.is_ready(placed) and not placed.block:
@@ -287,13 +288,13 @@ class VolumeManager:
         return tuple(each for each in found if each is not None)
 
     def handles_in_use(self, plugin: str) -> set[str]:
-        """The volumes of one driver that stand here for some pod."""
+        """Return the handles of a plugin's volumes that any pod has mounted."""
         found = (placed for placed in self._placements.all() if placed.plugin == plugin)
         return {str(placed.details.get("handle")) for placed in found}
 
 
 def _part(root: str, text: str, name: str, place: str) -> str:
-    """What a container gets for a subPath: with root, a mount of what was checked."""
+    """Return the source for a subPath. With root, it is a bind mount of the checked path."""
     try:
         path = sub_paths.resolve(root, text, name)
         descriptor = sub_paths.open_inside(root, path)

@@ -1,4 +1,4 @@
-"""Mounts and loop devices of the host. Blocking: call it in a thread. Raises OSError."""
+"""Host mounts and loop devices. These functions block, and raise OSError."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from cluster.kubelet.runtimes.helpers import linux
 _TIMEOUT_S = 120.0
 _CAP_SYS_RESOURCE = 24
 BUSY_LATER = linux.MNT_DETACH
-"""A mount that something still uses vanishes from the tree at once, and ends with its last user."""
+"""Lazy unmount: a busy mount disappears immediately and is freed after its last user."""
 
 
 FILE_SYSTEMS = ("ext4", "xfs")
 _BLANK = 2
-"""What blkid ends with if there is nothing on the device."""
+"""The exit code of blkid for a device without a file system."""
 
 
 def is_mounted(path: str) -> bool:
@@ -27,14 +27,14 @@ def is_mounted(path: str) -> bool:
 
 
 def below(path: str) -> list[str]:
-    """Mount points at and under a path, the innermost first."""
+    """Return the mount points at and below a path, innermost first."""
     inside = path.rstrip("/") + "/"
     points = [point for point, _ in host_mounts.mounts()]
     return [point for point in reversed(points) if point == path or point.startswith(inside)]
 
 
 def unmount(path: str) -> None:
-    """Everything at `path` and under it; nothing if nothing is mounted."""
+    """Unmount everything at and below a path."""
     for point in below(path):
         linux.unmount(point, BUSY_LATER)
 
@@ -49,7 +49,7 @@ def tmpfs(target: str, size_bytes: int | None) -> None:
 
 
 def run(*command: str, good: Sequence[int] = (0,)) -> str:
-    """Output of a program. Raises OSError with what it said, unless its exit code is `good`."""
+    """Run a program and return its output. Raises OSError unless its exit code is `good`."""
     program = find(command[0])
     if program is None:
         raise OSError(errno.ENOENT, f"{command[0]} is not installed on this node")
@@ -71,26 +71,26 @@ def run(*command: str, good: Sequence[int] = (0,)) -> str:
 
 
 def find(program: str) -> str | None:
-    """Also where only root's PATH would lead."""
+    """Find a program on the PATH or in the sbin directories."""
     path = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin", "/sbin"])
     return shutil.which(program, path=path)
 
 
 def can_loop() -> bool:
-    """Whether files can be block devices and file systems here."""
+    """Whether this host can use files as block devices and file systems."""
     programs = ("losetup", "mkfs.ext4", "e2fsck", "resize2fs", "mount")
     may = os.geteuid() == 0 and os.access("/dev/loop-control", os.R_OK | os.W_OK)
     return may and all(map(find, programs))
 
 
 def loop_devices(image: str) -> Sequence[str]:
-    """The loop devices that show a file."""
+    """Return the loop devices that are backed by a file."""
     listed = run("losetup", "--noheadings", "--output", "NAME", "--associated", image)
     return listed.split()
 
 
 def attach_loop(image: str) -> str:
-    """The device that shows the file; the one that is there, if there is one."""
+    """Return a loop device for a file, attaching one if needed."""
     found = loop_devices(image)
     return found[0] if found else run("losetup", "--find", "--show", image)
 
@@ -101,7 +101,7 @@ def detach_loops(image: str) -> None:
 
 
 def make_image(image: str, size_bytes: int, *, formatted: bool) -> None:
-    """A sparse file of that size, with an empty ext4 in it; complete once it has its name."""
+    """Atomically create a sparse file, with an empty ext4 file system if `formatted`."""
     new = image + ".new"
     with open(new, "wb") as file:
         os.chmod(new, 0o600)
@@ -112,7 +112,7 @@ def make_image(image: str, size_bytes: int, *, formatted: bool) -> None:
 
 
 def mount_device(device: str, target: str, kind: str = "", options: Iterable[str] = ()) -> None:
-    """A blank device gets a file system first: `kind`, or ext4."""
+    """Mount a device. A blank device is first formatted as `kind`, or ext4."""
     if is_mounted(target):
         return
     found = run("blkid", "-p", "-s", "TYPE", "-o", "value", device, good=(0, _BLANK))
@@ -126,19 +126,19 @@ def mount_device(device: str, target: str, kind: str = "", options: Iterable[str
 
 
 def mount_image(image: str, target: str) -> None:
-    """The device goes when the file system is unmounted (autoclear)."""
+    """Mount an image file. Its loop device is freed on unmount (autoclear)."""
     run("mount", "-t", "ext4", "-o", "loop,nosuid,nodev", image, target)
 
 
 def can_grow_mounted() -> bool:
-    """The kernel grows a file system in use only for those with CAP_SYS_RESOURCE."""
+    """Whether this process has CAP_SYS_RESOURCE, which online resizing requires."""
     with open("/proc/self/status", encoding="utf-8") as file:
         line = next(line for line in file if line.startswith("CapEff:"))
     return bool(int(line.split()[1], 16) >> _CAP_SYS_RESOURCE & 1)
 
 
 def formatted_bytes(image: str) -> int:
-    """How much of an image its ext4 takes: blocks and their size, from the superblock."""
+    """Return the size of an image's ext4 file system from its superblock."""
     with open(image, "rb") as file:
         file.seek(1024)
         head = file.read(28)
@@ -147,9 +147,9 @@ def formatted_bytes(image: str) -> int:
 
 
 def grow_image(image: str, size_bytes: int) -> None:
-    """The file, the devices that show it and the file system, which may be in use or not.
+    """Grow an image file, its loop devices and its file system, online or offline.
 
-    Raises OSError (EBUSY) where it is in use and so cannot grow.
+    Raises OSError (EBUSY) if it is in use and cannot grow online.
     """
     if os.path.getsize(image) < size_bytes:
         os.truncate(image, size_bytes)
@@ -157,7 +157,7 @@ def grow_image(image: str, size_bytes: int) -> None:
         return
     devices = loop_devices(image)
     if not devices:
-        run("e2fsck", "-f", "-p", image, good=(0, 1))  # 1: it has repaired something
+        run("e2fsck", "-f", "-p", image, good=(0, 1))  # 1 means that errors were fixed.
         run("resize2fs", image)
         return
     if not can_grow_mounted():

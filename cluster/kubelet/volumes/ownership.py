@@ -1,6 +1,7 @@
-"""fsGroup: the files of a volume belong to the pod's group, which may read and write them.
+"""Applies fsGroup: gives the pod's group read and write access to a volume's files.
 
-As upstream's SetVolumeOwnership. Links are never followed: what they point at is not the volume's.
+This follows upstream's SetVolumeOwnership. Symbolic links are never followed, because their targets
+may be outside the volume.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ _READ_ONLY_FOLDER_BITS, _READ_ONLY_FILE_BITS = stat.S_ISGID | 0o550, 0o440
 
 
 def group_of(pod: Object) -> tuple[int | None, str]:
-    """(fsGroup, fsGroupChangePolicy)"""
+    """Return (fsGroup, fsGroupChangePolicy)."""
     context = pod["spec"].get("securityContext") or {}
     return context.get("fsGroup"), context.get("fsGroupChangePolicy") or "Always"
 
 
 def user_of(pod: Object) -> int | None:
-    """Whom all containers of the pod run as, where the pod says so of each."""
+    """Return the runAsUser of all containers of the pod, if they all have the same."""
     shared = (pod["spec"].get("securityContext") or {}).get("runAsUser")
     contexts = [each.get("securityContext") or {} for each in pod_worker.all_containers(pod)]
     users = {shared if c.get("runAsUser") is None else c["runAsUser"] for c in contexts}
@@ -31,9 +32,9 @@ def user_of(pod: Object) -> int | None:
 
 
 def give(root: str, group: int, policy: str, *, read_only: bool = False) -> None:
-    """`policy` OnRootMismatch leaves everything where the root is as it should be.
+    """Change a volume's group. OnRootMismatch skips a volume whose root already matches.
 
-    The root is done last, so that it says that all of it is done.
+    The root is changed last, so that it marks completion.
     """
     if policy == "OnRootMismatch" and not _differs(root, group, read_only):
         return
@@ -59,7 +60,7 @@ def _bits(mode: int, read_only: bool) -> int:
 
 
 def _give(name: str, group: int, folder: int, read_only: bool) -> None:
-    """An entry of a folder that is open, so that nobody can put something else in its place."""
+    """Change one entry through its directory's descriptor, so that it cannot be swapped."""
     found = os.stat(name, dir_fd=folder, follow_symlinks=False)
     if not stat.S_ISREG(found.st_mode):
         os.chown(name, -1, group, dir_fd=folder, follow_symlinks=False)
@@ -72,7 +73,7 @@ def _give(name: str, group: int, folder: int, read_only: bool) -> None:
 
 
 def _own(descriptor: int, found: os.stat_result, group: int, read_only: bool) -> None:
-    """The mode after the owner: a change of owner takes the setgid bit of files away."""
+    """Set the group and then the mode, because chown clears a file's setgid bit."""
     if found.st_gid != group:
         os.fchown(descriptor, -1, group)
     mode = stat.S_IMODE(found.st_mode)

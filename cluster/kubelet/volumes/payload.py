@@ -1,4 +1,4 @@
-"""The files of configMap, secret, downwardAPI and projected volumes. Pure."""
+"""Builds the files of configMap, secret, downwardAPI and projected volumes. Pure."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ WRITTEN = ("configMap", "secret", "downwardAPI", "projected")
 
 
 def kind_of(volume: Object) -> str:
-    """The name of the volume's source field."""
+    """Return the name of a volume's source field."""
     return next((key for key, value in volume.items() if key != "name" and value is not None), "")
 
 
 def references(volume: Object) -> set[tuple[str, str]]:
-    """(resource, name) of every ConfigMap, Secret and token that the volume is made of."""
+    """Return (resource, name) for every ConfigMap, Secret and token in a volume."""
     sources = [volume, *((volume.get("projected") or {}).get("sources") or ())]
     found = set()
     for source in sources:
@@ -41,7 +41,7 @@ def _secret_name(secret: Object) -> str:
 def files(
     pod: Object, volume: Object, objects: Objects, allocatable: Mapping[str, str]
 ) -> dict[str, File]:
-    """Relative path -> file. Raises ConfigError, naming what is missing."""
+    """Return a volume's files by relative path. Raises a ConfigError that names what is missing."""
     kind = kind_of(volume)
     if kind != "projected":
         mode = _mode(volume[kind], "defaultMode", 0o644)
@@ -71,7 +71,7 @@ def _of_source(
 
 
 def _mode(source: Object, field: str, otherwise: int) -> int:
-    """0 is one, too."""
+    """Read a file mode, where 0 is a valid value."""
     found = source.get(field)
     return otherwise if found is None else int(found)
 
@@ -97,7 +97,7 @@ def _of_object(
 
 
 def _of_token(pod: Object, source: Object, objects: Objects, mode: int) -> dict[str, File]:
-    """For nobody but the pod's own user and group, where it has some."""
+    """Build a token file. It is private if the pod has a user or an fsGroup."""
     answer = objects.get(tokens.reference(source))
     if answer is None:
         raise ConfigError("there is no token for the pod's service account")

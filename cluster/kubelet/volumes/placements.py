@@ -1,7 +1,7 @@
-"""Records of mounted volumes on disk, so that they outlive the kubelet.
+"""Records mounted volumes on disk, so that they survive a kubelet restart.
 
-`DATA/pods/UID/mounted/NAME.json` is written before anything is made, and removed after everything
-is undone: whatever the moment a kubelet dies at, the next one knows what there may be.
+`DATA/pods/UID/mounted/NAME.json` is written before setup and removed after teardown. Whenever a
+kubelet crashes, the next one therefore knows what may exist.
 """
 
 from __future__ import annotations
@@ -51,13 +51,13 @@ class Placements:
             yield from placed.values()
 
     def others(self, placed: MountedVolume) -> list[MountedVolume]:
-        """Where else the same storage stands: in other pods, or under another name in this one."""
+        """Return the other mounts of the same storage, in this pod or in others."""
         own = placed.pod_uid, placed.name
         same = (p for p in self.all() if (p.storage, p.plugin) == (placed.storage, placed.plugin))
         return [p for p in same if (p.pod_uid, p.name) != own]
 
     def is_ready(self, placed: MountedVolume) -> bool:
-        """Whether it was made whole once, by this kubelet or an earlier one."""
+        """Whether the volume's setup was ever completed, by this kubelet or an earlier one."""
         return (placed.pod_uid, placed.name) in self._ready
 
     def put(self, placed: MountedVolume, *, ready: bool) -> None:

@@ -1,4 +1,4 @@
-"""The interface of volume plugins: how one kind of volume is mounted on this node."""
+"""The interface of volume plugins, each of which mounts one kind of volume."""
 
 from __future__ import annotations
 
@@ -16,16 +16,18 @@ _RETRY_S, _RETRY_MAX_S = 0.5, 30.0
 
 
 def retry_after_s(tries: int) -> float:
-    """Soon at first: a volume is often just being attached, or its claim bound."""
+    """Return a retry delay. It starts short, as a volume is often just being attached."""
     return exponential_s(tries, _RETRY_S, _RETRY_MAX_S)
 
 
 class NotReady(Exception):
-    """What the volume needs is not there yet: an event says so, and it is tried again."""
+    """A dependency of the volume is not ready. The error becomes an event and is retried."""
 
 
 class NotExpanded(NotReady):
-    """`is_final`: it surely did not grow. `is_infeasible`: nor will it, to this size."""
+    """An expansion failed. `is_final`: it certainly did not grow. `is_infeasible`: it never
+    will.
+    """
 
     def __init__(self, text: str, *, is_final: bool, is_infeasible: bool) -> None:
         super().__init__(text)
@@ -33,20 +35,19 @@ class NotExpanded(NotReady):
 
 
 class AttachLimitExceeded(NotReady):
-    """The node cannot have the volume beside those that it has: the pod fails, and its controller
-    makes another, which the scheduler may place elsewhere."""
+    """The node's volume limit is reached. The pod fails, so its replacement can go elsewhere."""
 
 
 @dataclass(frozen=True)
 class VolumeSpec:
-    """One volume of one pod. `volume` and `claim` are set if it belongs to a claim."""
+    """One volume of one pod. `volume` and `claim` are set if it comes from a claim."""
 
     pod: Object
     name: str
     source: Object
-    """The entry of the pod's spec.volumes, or the spec of the PersistentVolume."""
+    """The entry in the pod's spec.volumes, or the spec of the PersistentVolume."""
     folder: str
-    """`DATA/pods/UID/volumes/KIND/NAME`: the plugin's own, for this pod."""
+    """The plugin's directory for this pod: `DATA/pods/UID/volumes/KIND/NAME`."""
     objects: Objects = field(default_factory=dict)
     volume: Object | None = None
     claim: Object | None = None
@@ -58,7 +59,7 @@ class VolumeSpec:
 
     @property
     def identity(self) -> str:
-        """Names what several pods of the node may share."""
+        """A name for the underlying volume, which several pods on the node may share."""
         uid = self.pod["metadata"]["uid"]
         return self.volume["metadata"]["name"] if self.volume else f"{uid}/{self.name}"
 
@@ -67,7 +68,7 @@ class VolumeSpec:
 class MountedVolume:
     """A mounted volume. Its record is written to disk before anything is mounted.
 
-    `path` is what containers get: a folder, or a block device. `details` are the plugin's own.
+    `path` is the directory or block device for containers. `details` belongs to the plugin.
     """
 
     plugin: str
@@ -77,18 +78,18 @@ class MountedVolume:
     path: str
     read_only: bool = False
     claim: str = ""
-    """The key of its claim; "" for other volumes."""
+    """The key of its claim, or ""."""
     in_use: str = ""
-    """As node.status.volumesInUse has it; "" for what is never attached."""
+    """Its name in `status.volumesInUse`, or "" if it is never attached."""
     block: bool = False
-    """`path` is a device, not a folder."""
+    """Whether `path` is a block device instead of a directory."""
     details: Mapping[str, Any] = field(default_factory=dict)
     inside: Mapping[str, str] = field(default_factory=dict)
-    """Folders that containers find in this one, by name: where they are on the machine."""
+    """The host paths of directories that are mounted inside this one, by name."""
 
     @property
     def storage(self) -> str:
-        """What is behind it: two PersistentVolumes may name the same volume of a driver."""
+        """Identifies the storage, since two PersistentVolumes may name the same driver volume."""
         handle = self.details.get("handle")
         return f"{self.details.get('driver', '')}^{handle}" if handle else self.identity
 
@@ -98,50 +99,50 @@ class MountedVolume:
 
 @runtime_checkable
 class Remote(Protocol):
-    """A plugin whose volumes may stop answering: asked before each start of a container."""
+    """A plugin whose volumes can become unresponsive. They are checked before each start."""
 
     async def check(self, placed: MountedVolume) -> None:
-        """Raises OSError."""
+        """Raise OSError if the volume does not respond."""
         ...
 
 
 @runtime_checkable
 class Renewed(Protocol):
-    """A plugin some of whose volumes are made again from time to time, under running pods."""
+    """A plugin with volumes that are periodically republished while their pods run."""
 
     def is_renewed(self, placed: MountedVolume) -> bool: ...
 
     async def renew(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
-        """Raises NotReady, OSError; the volume then stays as it is."""
+        """Republish a volume. On NotReady or OSError, the volume stays unchanged."""
         ...
 
 
 class Plugin(Protocol):
-    """All methods may be repeated: each brings about what is still missing."""
+    """A volume plugin. All methods are idempotent."""
 
     name: str
 
     def owns(self, wanted: VolumeSpec) -> bool:
-        """Whether fsGroup may own its files."""
+        """Whether fsGroup applies to the volume."""
         ...
 
     def supports(self, wanted: VolumeSpec) -> bool: ...
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        """Where it will stand; nothing is made yet. Raises ConfigError."""
+        """Plan a volume's mount without creating anything. Raises ConfigError."""
         ...
 
     async def set_up(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
-        """Raises ConfigError, NotReady, OSError."""
+        """Mount a volume. Raises ConfigError, NotReady or OSError."""
         ...
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
-        """`last`: its storage stands nowhere else on this node. Works from the record alone."""
+        """Unmount a volume from its record. `last` means no other mount on this node uses it."""
         ...
 
     async def expand(self, wanted: VolumeSpec, placed: MountedVolume) -> int | None:
-        """Grow the file system to the volume's capacity; its size in bytes, or None if
-        that is as large as the volume says (a folder has no size).
+        """Grow the file system to the volume's capacity. Raises NotExpanded or OSError.
 
-        Raises NotExpanded, OSError."""
+        Returns its size in bytes, or None if it has no size of its own, like a directory.
+        """
         ...

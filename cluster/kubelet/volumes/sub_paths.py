@@ -1,8 +1,8 @@
-"""subPath: resolves a path inside a volume so that no link can lead out of it.
+"""Resolves a subPath so that no symbolic link can escape the volume.
 
-Links inside the volume are followed once; what they lead to is then opened part by part without
-following any, so that a link that is put there in between is an error and no way out. The open
-folder itself is bind-mounted (with root), so that containers get what was checked.
+Links inside the volume are resolved once. The result is then opened component by component without
+following links, so a link that is swapped in meanwhile causes an error. With root, the open
+descriptor itself is bind-mounted, so containers get exactly what was checked.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _STEP = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def resolve(root: str, text: str, name: str) -> str:
-    """The path in the volume that `text` means. Raises ConfigError if it leads out."""
+    """Resolve a subPath to a path in the volume. Raises ConfigError if it escapes."""
     root = os.path.realpath(root)
     if os.path.isabs(text) or ".." in text.split("/"):
         raise ConfigError(f"subPath {text!r} of volume {name!r} must not be absolute or have '..'")
@@ -28,10 +28,9 @@ def resolve(root: str, text: str, name: str) -> str:
 
 
 def open_inside(root: str, path: str, *, make: bool = True) -> int:
-    """A descriptor (O_PATH) of `path`, which `resolve` gave; folders that are missing are made,
-    as accessible as the volume's root.
+    """Open a resolved path with O_PATH. Raises ConfigError if a component is now a link.
 
-    Raises ConfigError if a part of it is a link now.
+    Missing directories are created with the mode of the volume's root.
     """
     root = os.path.realpath(root)
     descriptor = os.open(root, _STEP | os.O_DIRECTORY)
@@ -50,7 +49,7 @@ def open_inside(root: str, path: str, *, make: bool = True) -> int:
 
 
 def _step(folder: int, part: str, mode: int | None) -> int:
-    """`mode`: of a folder that is made if it is missing; None: it is an error."""
+    """Open one component. If it is missing, create it with `mode`, or fail if that is None."""
     try:
         return _opened(folder, part)
     except FileNotFoundError:
@@ -74,7 +73,7 @@ def _is_link(descriptor: int) -> bool:
 
 
 def _clear(target: str) -> None:
-    """A container that still has it keeps it."""
+    """Remove an old bind mount. A container that still uses it keeps its own mount."""
     mounting.unmount(target)
     if os.path.isdir(target):
         os.rmdir(target)
@@ -83,9 +82,9 @@ def _clear(target: str) -> None:
 
 
 def bind(descriptor: int, target: str) -> None:
-    """Mount what the descriptor stands for at `target`, which is made; once.
+    """Bind-mount a descriptor at `target`, unless the same file is mounted there.
 
-    What an earlier container had there may be gone since: a ConfigMap's files are replaced.
+    An earlier container's mount may be stale, because a ConfigMap's files get replaced.
     """
     if mounting.is_mounted(target):
         if os.path.samestat(os.stat(target), os.fstat(descriptor)):

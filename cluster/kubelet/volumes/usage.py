@@ -1,4 +1,4 @@
-"""Used and free space of volumes, from their driver or their file system."""
+"""Measures the used and free space of volumes, through their driver or their file system."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from cluster.kubelet.volumes.plugin import MountedVolume, Plugin
 
 @runtime_checkable
 class Measuring(Protocol):
-    """A plugin that knows better than the file system, or how to ask it without waiting forever."""
+    """A plugin that measures volumes itself, for accuracy or to avoid blocking."""
 
     async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
-        """(size, available, used), in bytes. Raises OSError."""
+        """Return (size, available, used) in bytes. Raises OSError."""
         ...
 
 
 async def measure(plugin: Plugin, placed: MountedVolume) -> VolumeUsage | None:
-    """None for what has no files, is gone by now, or does not answer."""
+    """Measure a volume, or return None if it has no files, is gone or does not respond."""
     try:
         told = await plugin.usage(placed) if isinstance(plugin, Measuring) else None
         if told is not None:

@@ -1,7 +1,6 @@
-"""What happens to volumes while pods run: attached, grown, released.
+"""Handles the attachment, expansion and release of volumes while pods run.
 
-Follows this node's own Node; claims and their volumes, which a node may not watch, are read again
-from time to time.
+It watches this node's Node object. A node may not watch claims and volumes, so those are polled.
 """
 
 from __future__ import annotations
@@ -70,7 +69,7 @@ class VolumeLoop:
             self._look_again()
 
     async def _follow(self) -> None:
-        """Remove what is released, and try again where that could not be done yet."""
+        """Delete released volumes, and retry after failures."""
         while True:
             await self._changed.wait()
             self._changed.clear()
@@ -80,7 +79,7 @@ class VolumeLoop:
                     self._begun = True
                 done = all([await self._local_volumes.follow(n, self._in_use) for n in self._own()])
             except (ApiError, ClientError) as error:
-                log.warning("volumes of this node: %s", error)
+                log.warning("failed to sync this node's volumes: %s", error)
                 done = False
             except Exception:
                 self._changed.set()

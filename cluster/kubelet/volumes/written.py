@@ -1,4 +1,4 @@
-"""Volumes whose files the kubelet writes: configMap, secret, downwardAPI, projected."""
+"""The volumes whose files the kubelet writes: configMap, secret, downwardAPI and projected."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def bring_up_to_date(
     objects: payload.Objects,
     allocatable: Mapping[str, str],
 ) -> None:
-    """Raises ConfigError, naming what is missing. fsGroup may read all of it."""
+    """Write a volume's files, readable by fsGroup. Raises a ConfigError naming what is missing."""
     os.makedirs(folder, exist_ok=True)
     # Files on disk are from an earlier release. A running container still uses that directory.
     if _is_sensitive(volume) and os.geteuid() == 0 and _is_empty_directory(folder):

@@ -1,4 +1,4 @@
-"""Rules of the proxy as chains of iptables. Pure text: `cluster.proxy.modes.iptables` applies it.
+"""Generates the proxy's iptables rules as text, which `cluster.proxy.modes.iptables` applies.
 
-`chains` is what every node has, `services` what a Service adds to it.
+`chains` generates the base rules of a node, and `services` the rules of each Service.
 """

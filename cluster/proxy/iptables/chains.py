@@ -1,4 +1,4 @@
-"""What a node's chains have from the beginning: the part that no Service changes."""
+"""The base chains of a node, which do not depend on Services."""
 
 from __future__ import annotations
 
@@ -10,12 +10,15 @@ from cluster.netfilter.objects import Objects
 from cluster.proxy.node_ranges import NodeRanges
 
 MARKED = "0x4000/0x4000"
-"""The mark of packets that need SNAT, as kube-proxy's."""
+"""The mark on packets that need SNAT, the same as in kube-proxy."""
 
 
 class Names:
-    """Of a node's chains. `services` has the addresses of Services, `ports` those of the node and
-    its machine, `refused` (of the table `filter`) those where nobody answers."""
+    """The names of a node's chains.
+
+    `services` matches Service addresses and `ports` matches node and host ports. `refused`, in the
+    `filter` table, rejects addresses without endpoints.
+    """
 
     def __init__(self, ranges: NodeRanges) -> None:
         self.own = own = iptables.prefix(ranges.table)
@@ -41,8 +44,11 @@ def hooks(ranges: NodeRanges) -> list[Hook]:
 
 
 def content(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Objects:
-    """Pods of other nodes on the machine are left to the chains of those: each node goes by what
-    its own proxy knows, and has its own endpoints under a policy Local."""
+    """Return the base chains.
+
+    Traffic from pods of other nodes on the same host is left to those nodes' chains, because each
+    node has its own view of the endpoints and its own endpoints under a Local policy.
+    """
     names = Names(ranges)
     beside_ipvs = _beside_ipvs(ranges, names) if is_beside_ipvs else {}
     return Objects(
@@ -60,13 +66,16 @@ def content(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Objects:
 
 
 def _own_pods(ranges: NodeRanges, to: str) -> tuple[str, ...]:
-    """To this chain go the node's own pods and external clients, not pods of other nodes."""
+    """Send this node's pods and external clients to a chain, but not pods of other nodes."""
     return f"-s {ranges.pods} -j {to}", f"-s {ranges.all_pods} -j RETURN", f"-j {to}"
 
 
 def _ways_back(ranges: NodeRanges) -> tuple[str, ...]:
-    """Answers must come by this machine, which alone knows the Service. That of a pod would not if
-    the client is the pod itself, or an address that another machine reaches by itself."""
+    """Return the SNAT rules.
+
+    Replies must pass through this host to have DNAT reversed. Without SNAT they would not if the
+    client is the endpoint itself, or an address that another host can reach directly.
+    """
     return (
         f"-d {ranges.pods} -m mark --mark {MARKED} {_as_node(ranges)}",
         f"! -d {ranges.all_pods} -m mark --mark {MARKED} -j MASQUERADE",
@@ -89,8 +98,11 @@ def _as_node(ranges: NodeRanges) -> str:
 
 
 def _beside_ipvs(ranges: NodeRanges, names: Names) -> dict[str, tuple[str, ...]]:
-    """IPVS sends connections elsewhere without a word: only where they were to go at first tells
-    them from those that were to a pod. No mark says either that a pod speaks to itself."""
+    """Return the extra chains for IPVS mode.
+
+    IPVS does not set the DNAT status, so only the original destination distinguishes Service
+    connections from direct ones. Hairpin connections have no mark either.
+    """
     pods = [str(each) for each in list(ip_network(ranges.pods).hosts())[1:]]
     nodes = [str(ip_network(each)[1]) for each in ranges.beside or [ranges.pods]]
     changed = f"-j {names.changed}"

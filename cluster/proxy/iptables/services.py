@@ -1,4 +1,4 @@
-"""What a Service's address and port add to a node's chains."""
+"""Generates the iptables rules for one address and port of a Service."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _COMMENT_MAX = 255
 
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
-    """Each address has chains of its own, so that a change of one leaves the others alone."""
+    """Return a frontend's rules. Each has its own chains, so that changes are independent."""
     return _OfFrontend(frontend, rule, ranges).objects()
 
 
@@ -50,7 +50,7 @@ class _OfFrontend:
         return f"{self._names.own}{kind}-{_hash(self._id, backend)}"
 
     def _entries(self) -> Iterator[tuple[Element, str]]:
-        """Whoever may not come gets no further, and is refused after that."""
+        """Yield the jumps for allowed sources. Other sources fall through and are rejected."""
         names = self._names
         where = f"nat/{names.ports if self._rule.at_node else names.services}"
         why = f'-m comment --comment "{self._rule.owner[:_COMMENT_MAX]}" -j {self._chain("SVC")}'
@@ -66,7 +66,7 @@ class _OfFrontend:
         yield from self._choice(self._rule.backends)
 
     def _choice(self, backends: Sequence[Backend]) -> Iterator[str]:
-        """A client's own endpoint, or else any of them, each as likely as the others."""
+        """Yield rules that pick the client's sticky endpoint, or else a uniformly random one."""
         if self._rule.affinity_s is not None:
             for backend in backends:
                 known = f"-m recent --name {self._clients(backend)} --rcheck"
@@ -89,8 +89,10 @@ class _OfFrontend:
         )
 
     def _clients(self, backend: Backend) -> str:
-        """The list of those that stay with an endpoint, at whatever address of the Service, and of
-        whatever node of the machine, they ask."""
+        """Return the name of an endpoint's `recent` list of sticky clients.
+
+        The list is shared by all addresses of the Service and all nodes on the host.
+        """
         return f"RK-{_hash(self._ranges.all_pods, self._rule.owner, backend)}"
 
 

@@ -1,9 +1,9 @@
-"""Ways to carry the traffic of Services. Each module here is a mode of that name.
+"""The proxy modes. Each module implements the mode with its name.
 
-A module has `create(seams: Seams, settings: Settings) -> Proxier`, `why_not() -> str` (what the
-machine lacks for it, or ""), and IN_KERNEL: such a mode needs pods with networks of their own. It
-may have `clean_up(table: str) -> None`, which removes what a node that ends leaves in the kernel
-beside its nftables table and its iptables chains.
+A module defines `create(seams: Seams, settings: Settings) -> Proxier`, `why_not() -> str` (why the
+host does not support the mode, or "") and IN_KERNEL. A kernel mode requires pod network namespaces.
+A module may also define `clean_up(table: str) -> None`, which removes the kernel state of a stopped
+node other than its nftables table and iptables chains.
 """
 
 from __future__ import annotations
@@ -21,22 +21,24 @@ from cluster.proxy.rules import Frontend, Rule
 
 @dataclass(frozen=True)
 class Settings:
-    """Ranges of pods are empty where pods share the machine's network. Clusters with two IP
-    families have "IPV4_RANGE,IPV6_RANGE"."""
+    """The settings of a mode.
+
+    Pod CIDRs are empty if pods use the host network, and "IPV4_CIDR,IPV6_CIDR" for dual-stack.
+    """
 
     connections_max: int = 4096
     table: str = ""
-    """The name for what the mode adds to the kernel's rules."""
+    """The name of the mode's kernel rules."""
     pods: str = ""
-    """The range of this node's pods."""
+    """The pod CIDR of this node."""
     beside: tuple[str, ...] = ()
-    """The ranges of all nodes on its machine."""
+    """The pod CIDRs of all nodes on the same host."""
     all_pods: str = ""
-    """The range of the whole cluster's pods."""
+    """The pod CIDR of the cluster."""
     for_machine: bool = False
-    """Whether external clients reach this node before the others on its machine."""
+    """Whether this node receives the host's external traffic."""
     scheduler: str = "rr"
-    """Of IPVS."""
+    """The IPVS scheduler."""
 
 
 class RuleRejected(OSError):
@@ -44,18 +46,18 @@ class RuleRejected(OSError):
 
 
 class Proxier(Protocol):
-    """Makes the rules come true on its node. Connections that are open stay so."""
+    """Programs the rules on a node, without interrupting open connections."""
 
     @property
     def frontends(self) -> Collection[Frontend]:
-        """Those that are served."""
+        """The frontends that are being served."""
         ...
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
-        """In place of the rules before. Returns the frontends that cannot be served, and why.
+        """Replace all rules. Return the frontends that cannot be served, with the reasons.
 
-        Raises OSError if nothing could be changed: the rules before are still in force. A rule that
-        did not change is the same object.
+        Raises OSError if nothing could be changed, in which case the previous rules stay in effect.
+        An unchanged rule is passed as the same object.
         """
         ...
 
@@ -67,13 +69,13 @@ def names() -> list[str]:
 
 
 def create(mode: str, seams: Seams, settings: Settings) -> Proxier:
-    """Raises ValueError if there is no such mode."""
+    """Create the proxier of a mode. Raises ValueError for an unknown mode."""
     made: Proxier = _module(mode).create(seams, settings)
     return made
 
 
 def why_not(mode: str) -> str:
-    """What this machine lacks for it, or "". Raises ValueError if there is no such mode."""
+    """Return why this host does not support a mode, or "". Raises ValueError if it is unknown."""
     return str(_module(mode).why_not())
 
 
@@ -82,7 +84,7 @@ def in_kernel(mode: str) -> bool:
 
 
 def cleanup(mode: str) -> str:
-    """Its function `clean_up` as MODULE:FUNCTION, or "" if it has none."""
+    """Return the mode's `clean_up` function as MODULE:FUNCTION, or "" if it has none."""
     module = _module(mode)
     return f"{module.__name__}:clean_up" if hasattr(module, "clean_up") else ""
 

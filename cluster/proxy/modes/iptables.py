@@ -1,4 +1,4 @@
-"""Chains of iptables, as kube-proxy's mode of that name has them, for each node its own."""
+"""The iptables mode, like kube-proxy's, with separate chains for each node."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def kernel_rules(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Isolate
 
 
 def why_not() -> str:
-    """What is missing on this machine, or "": found out in a network that goes with the trial."""
+    """Return why the mode is unavailable, or "". It is tried in a temporary network namespace."""
     if not shutil.which("iptables-restore"):
         return "install iptables"
     ranges = NodeRanges("raykube-trial", "10.0.0.0/30", "10.0.0.0/29")

@@ -1,8 +1,8 @@
-"""IPVS of the kernel, as kube-proxy's mode of that name, with a choice of schedulers.
+"""The IPVS mode, like kube-proxy's, with a configurable scheduler.
 
-A machine has one table of it, which the first node keeps for all. So it balances what is alike for
-all clients: whatever depends on who asks is left to chains of iptables, those of each node. So are
-Services of IPv6.
+A host has a single IPVS table, which its first node manages for all nodes. IPVS therefore handles
+only rules that are the same for every client. Client-dependent rules and IPv6 Services use each
+node's iptables chains.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def why_not() -> str:
 
 
 def is_balanced(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> bool:
-    """Whether IPVS has it, by the first node's doing."""
+    """Whether the first node's IPVS table handles this frontend."""
     depends = rule.is_sticky or rule.locality or rule.inside or rule.sources
     own = not ranges.is_first and frontend.host == ranges.address
     pods = rule.backends and all(ranges.is_pod(each.host) for each in rule.backends)

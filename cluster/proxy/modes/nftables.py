@@ -1,4 +1,4 @@
-"""Tables of nftables: one of each node, in which a Service is a few elements of maps."""
+"""The nftables mode. Each node has a table, in which a Service is a few map elements."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def create(seams: Seams, settings: Settings) -> KernelProxy:
 
 
 def why_not() -> str:
-    """What is missing on this machine, or "": found out in a network that goes with the trial."""
+    """Return why the mode is unavailable, or "". It is tried in a temporary network namespace."""
     if not command.has_nft():
         return "install nftables"
     ranges = NodeRanges("raykube-trial", "10.0.0.0/30", "10.0.0.0/29")

@@ -1,4 +1,4 @@
-"""Sockets of the node's own process: works for every user, and hides the clients' addresses."""
+"""The userspace mode. It needs no privileges, but backends do not see client addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of the proxy as a table of nftables. Pure text: `cluster.proxy.modes.nftables` applies it.
+"""Generates the proxy's nftables rules as text, which `cluster.proxy.modes.nftables` applies.
 
-`table` is what every node has, `services` what a Service adds to it.
+`table` generates the base table of a node, and `services` the objects of each Service.
 """

@@ -1,4 +1,4 @@
-"""What a Service's address and port add to a node's table."""
+"""Generates the nftables objects for one address and port of a Service."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from cluster.proxy.node_ranges import NodeRanges, has_others
 from cluster.proxy.rules import Frontend, Rule
 
 _SEED = "0x72617931"
-"""Of all nodes: a client that none of them knows gets the same endpoint from each."""
+"""The hash seed. It is the same on all nodes, so all pick the same endpoint for a new client."""
 
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
-    """Most are elements of maps alone, which cost the least to change."""
+    """Return a frontend's objects. Most need only map elements, the cheapest to update."""
     if not rule.reachable:
         refused = REFUSED_PODS if has_others(rule) else REFUSED
         return Objects({} if rule.at_node else {(refused, _key(frontend)): ""})
@@ -57,12 +57,12 @@ def _chains(own: str, protocol: str, rule: Rule) -> dict[str, tuple[str, ...]]:
 
 
 def _family(rule: Rule) -> Family:
-    """All addresses of a rule are of one."""
+    """Return the IP family that all addresses of a rule share."""
     return families.of(rule.reachable[0].host)
 
 
 def _word(address: str) -> str:
-    """Names have no colons."""
+    """Make an address usable in a name, which cannot contain colons."""
     return address.replace(":", "_")
 
 
@@ -71,14 +71,14 @@ def _is_common(rule: Rule) -> bool:
 
 
 def _choice(protocol: str, rule: Rule) -> list[str]:
-    """The rules that send a client to one of its endpoints."""
+    """Return the rules that send a client to one of the endpoints."""
     if not rule.backends:
         return [] if rule.at_node else ["reject"]
     return [f"goto pick-{len(rule.backends)}"] if _is_common(rule) else _draw(protocol, rule)
 
 
 def _draw(protocol: str, rule: Rule) -> list[str]:
-    """What the common chains do, for a rule that has to remember or has very many endpoints."""
+    """Return dedicated selection rules, for session affinity or very many endpoints."""
     ip = _family(rule).ip
     known = {backend: _clients(backend, rule) for backend in rule.backends if rule.is_sticky}
     ways = {
@@ -110,8 +110,11 @@ def _memory(rule: Rule) -> dict[str, str]:
 
 
 def without_shared(gone: Objects, left: Callable[[], Objects]) -> Objects:
-    """Addresses of one Service share the memory of its clients, and Services an endpoint that is no
-    pod. `left`: what stays of that; asked for only if need be."""
+    """Exclude the objects that other frontends still use from those to delete.
+
+    The addresses of a Service share its affinity sets, and Services can share an endpoint that is
+    not a pod. `left` returns the remaining objects and is called only when needed.
+    """
     if not gone.sets and all(name != MASQUERADED for name, _ in gone.elements):
         return gone
     still = left()
@@ -122,7 +125,7 @@ def without_shared(gone: Objects, left: Callable[[], Objects]) -> Objects:
 
 
 def shares(rule: Rule, ranges: NodeRanges) -> bool:
-    """Whether it has objects that others may have too."""
+    """Whether the rule has objects that other rules may share."""
     return rule.is_sticky or not all(ranges.is_pod(each.host) for each in rule.reachable)
 
 
@@ -138,7 +141,7 @@ def _endpoints(frontend: Frontend, rule: Rule) -> dict[Element, str]:
 
 
 def _masqueraded(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> dict[Element, str]:
-    """Endpoints that are no pods send their answers who knows where."""
+    """Masquerade endpoints that are not pods, whose replies might bypass this host."""
     protocol = frontend.protocol.lower()
     return {
         (MASQUERADED, f"{backend.host} . {protocol} . {backend.port}"): ""
@@ -148,20 +151,20 @@ def _masqueraded(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> dict[Ele
 
 
 def _conditions(rule: Rule) -> Iterator[str]:
-    """Who may not come."""
+    """Yield the rules that drop disallowed sources."""
     if rule.sources:
         yield f"{_family(rule).ip} saddr != {{ {', '.join(_collapsed(rule.sources))} }} drop"
 
 
 def _collapsed(ranges: Sequence[str]) -> Iterator[str]:
-    """Of one family. A set cannot have ranges that overlap."""
+    """Merge CIDRs of one family, because a set cannot contain overlapping ranges."""
     if families.of(ranges[0]) == families.V6:
         return map(str, collapse_addresses(map(IPv6Network, ranges)))
     return map(str, collapse_addresses(map(IPv4Network, ranges)))
 
 
 def _clients(backend: Backend, rule: Rule) -> str:
-    """The set of those that stay with an endpoint, at whatever address of the Service they ask."""
+    """Return the name of an endpoint's set of sticky clients, shared by the Service's addresses."""
     return f"clients/{rule.owner}/{_word(backend.host)}-{backend.port}-{_time(rule)}"
 
 

@@ -1,4 +1,4 @@
-"""What a node's table has from the beginning: the part that no Service changes."""
+"""The base nftables table of a node, which does not depend on Services."""
 
 from __future__ import annotations
 
@@ -9,20 +9,24 @@ from cluster.proxy.node_ranges import NodeRanges
 SERVICES, PORTS, ENDPOINTS = "services", "ports", "endpoints"
 REFUSED, REFUSED_PODS, MASQUERADED = "refused", "refused-pods", "masqueraded"
 COMMON_MAX = 32
-"""Services with up to so many endpoints share the chains that draw one. No other chain can ask that
-map: nft (1.0.6) understands its type only in the transaction that makes it."""
+"""Services with up to this many endpoints share the chains that pick an endpoint. Chains added
+later cannot use that map: nft 1.0.6 knows its type only in the transaction that creates it.
+"""
 _NEWLINE = "\n  "
 _BEFORE_OTHERS = -105
-"""Docker's rules for ports of the machine, and kube-proxy's, have the priority -100."""
+"""Docker's and kube-proxy's rules for host ports have priority -100."""
 
 
 def content(ranges: NodeRanges) -> str:
-    """`services` has the addresses of Services, `ports` those of the node and its machine, both
-    with the chain that takes the traffic; `endpoints` the endpoints of each by number. Everybody is
-    refused at the addresses of `refused`, this node's pods at those of `refused-pods`.
+    """Return the declarations of the base table.
 
-    Pods of other nodes on the machine are left to the tables of those: each node goes by what its
-    own proxy knows, and has its own endpoints under a policy Local."""
+    The maps `services` (Service addresses) and `ports` (node and host ports) lead to the chain that
+    handles the traffic, and `endpoints` numbers each frontend's endpoints. Addresses in `refused`
+    reject all clients, and those in `refused-pods` reject this node's pods.
+
+    Traffic from pods of other nodes on the same host is left to those nodes' tables, because each
+    node has its own view of the endpoints and its own endpoints under a Local policy.
+    """
     ip, address, target = ranges.family.ip, ranges.family.address, _target(ranges)
     key = f"{address} . inet_proto . inet_service"
     picks = ((n, _pick(n, ranges)) for n in range(1, COMMON_MAX + 1))
@@ -64,7 +68,7 @@ def _target(ranges: NodeRanges) -> str:
 
 
 def _pick(count: int, ranges: NodeRanges) -> str:
-    """The rule that draws one of so many endpoints."""
+    """Return the rule that picks one of `count` endpoints at random."""
     drawn = f"{_target(ranges)} . numgen random mod {count}"
     return f"dnat {ranges.family.ip} to {drawn} map @{ENDPOINTS}"
 
@@ -74,8 +78,11 @@ def _pairs(pods: str) -> str:
 
 
 def _ways_back(ranges: NodeRanges) -> list[str]:
-    """Answers must come by this machine, which alone knows the Service. That of a pod would not if
-    the client is the pod itself, or an address that another machine reaches by itself."""
+    """Return the SNAT rules.
+
+    Replies must pass through this host to have DNAT reversed. Without SNAT they would not if the
+    client is the endpoint itself, or an address that another host can reach directly.
+    """
     as_node = f"snat to {ranges.address}"
     here = ", ".join(ranges.beside or [ranges.pods])
     pods, ip = ranges.all_pods, ranges.family.ip

@@ -1,5 +1,5 @@
-"""NetworkPolicies: each node lets through what they allow its own pods. Others pay no heed.
+"""NetworkPolicy enforcement. Each node filters the traffic of its own pods.
 
-`pods` says whom selectors mean, `rules` what a policy adds to the node's table (both pure),
-`table` applies the rules, and `server` follows the API.
+`pods` resolves selectors and `rules` generates the nftables objects (both pure). `table` applies
+the rules, and `server` watches the API.
 """

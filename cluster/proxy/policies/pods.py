@@ -1,4 +1,4 @@
-"""Pods as policies see them: labels, an address and named ports. Pure."""
+"""The pod fields that policies use: labels, address and named ports. Pure."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class Pod:
     ip: str
     labels: Mapping[str, str]
     ports: Mapping[tuple[str, str], int]
-    """By name and protocol."""
+    """Port numbers by name and protocol."""
 
 
 def seen(pod: Object, family: str = IPV4) -> Pod | None:
-    """None if it has no address of its own of this IP family."""
+    """Extract these fields, or return None if the pod has no own address of this IP family."""
     spec, status = pod["spec"], pod.get("status") or {}
     ip = ip_families.of_pod(pod, family)
     if not ip or spec.get("hostNetwork") or status.get("phase") in _OVER:
@@ -46,8 +46,7 @@ def _ports(spec: Object) -> dict[tuple[str, str], int]:
 
 
 class Pods:
-    """Of the whole cluster with their addresses of one IP family, and the labels of their
-    namespaces."""
+    """All pods of the cluster with an address of one IP family, and their namespaces' labels."""
 
     def __init__(
         self, pods: Iterable[Object], namespaces: Iterable[Object], family: str = IPV4
@@ -66,7 +65,7 @@ class Pods:
         return [pod for pod in self._of.get(namespace, ()) if selector.matches(pod.labels)]
 
     def meant(self, peer: Object, namespace: str) -> list[Pod]:
-        """By a peer of a policy in `namespace`, which its pods are in unless it names others."""
+        """Return the pods that a peer selects. `namespace` applies without a namespaceSelector."""
         spaces = [namespace]
         if peer.get("namespaceSelector") is not None:
             wanted = from_object(peer["namespaceSelector"])

@@ -1,7 +1,7 @@
-"""What NetworkPolicies add to the table of a node. Pure.
+"""Generates the nftables objects for a node's NetworkPolicies. Pure.
 
-Every pod that a policy selects has a chain, which asks those of its policies one after another and
-refuses the rest. `accept` ends one direction: the other one is asked by a chain of its own.
+Every selected pod has a chain that jumps to each of its policies and rejects the remaining traffic.
+`accept` applies to one direction; a separate base chain checks the other.
 """
 
 from __future__ import annotations
@@ -32,8 +32,11 @@ _Interval = tuple[int, int]
 
 @dataclass(frozen=True)
 class Direction:
-    """`peers`: the field of a rule with those that it allows. `own`, `other`: the field of a packet
-    with the address of the pod that has the policy, and of whom it speaks with."""
+    """Ingress or egress.
+
+    `peers` is the rule field that lists the allowed peers. `own` and `other` are the packet fields
+    with the address of the selected pod and of its peer.
+    """
 
     name: str
     peers: str
@@ -46,8 +49,10 @@ EGRESS = Direction("egress", "to", "saddr", "daddr")
 
 
 def content(family: Family = V4) -> str:
-    """Of the table of an IP family, without policies. Connections that are open go on. A node and
-    its own pods reach each other whatever policies say: only what the machine passes on comes here.
+    """Return the base table of an IP family.
+
+    Established connections continue. Only forwarded traffic is filtered, so a node and its pods can
+    always reach each other.
     """
     return "\n".join(_base(direction, at, family) for at, direction in enumerate((EGRESS, INGRESS)))
 
@@ -134,7 +139,7 @@ class _Parts:
     sets: dict[str, str] = field(default_factory=dict)
 
     def set_of(self, name: str, kind: str, keys: Iterable[str]) -> str:
-        """Its reference. Who is in it changes more often than the rules that ask it."""
+        """Add a named set and return its reference. Members change more often than rules."""
         self.sets[name] = f"type {kind};"
         self.elements |= {(name, key): "" for key in keys}
         return f"@{name}"
@@ -142,7 +147,7 @@ class _Parts:
 
 @dataclass(frozen=True)
 class _Policy:
-    """One direction of a policy that selects the pods `own` of this node."""
+    """One direction of a policy, which selects the pods `own` on this node."""
 
     direction: Direction
     name: str

@@ -1,4 +1,4 @@
-"""Keeps the NetworkPolicies of a node's pods in force, or says that nobody does."""
+"""Enforces the NetworkPolicies of a node's pods, or reports that they are not enforced."""
 
 from __future__ import annotations
 
@@ -38,18 +38,20 @@ _MESSAGE = (
 @dataclass(frozen=True, kw_only=True)
 class NetworkPoliciesSettings:
     node_name: str
-    """Whose pods it protects."""
+    """The node whose pods are protected."""
     client: Mapping[str, Any]
-    """How it reaches the API: `servers`, and the files `ca`, `cert`, `key`."""
+    """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     table: str = ""
-    """The name of its rules in the kernel; without it policies are not enforced."""
+    """The name of the kernel rules. Without it, policies are not enforced."""
     families: Sequence[str] = (IPV4,)
     """The IP families of pods."""
 
 
 class NetworkPolicies:
-    """A component of a node's actor. Where policies are not enforced, for want of a table or of
-    nftables, an event on each says so."""
+    """The policy component of a node's actor.
+
+    Without a table or without nftables, it records a warning event on each policy instead.
+    """
 
     address = None
 
@@ -90,7 +92,7 @@ class NetworkPolicies:
             self._events.event(_KIND | new, "Warning", "NotEnforced", _MESSAGE)
 
     def _on_pod(self, _kind: str, old: Any, new: Any) -> None:
-        """Most of their changes are none to policies."""
+        """Trigger an update only if a field that policies use has changed."""
         if self._seen(old) != self._seen(new):
             self._changed.set()
 
@@ -105,7 +107,7 @@ class NetworkPolicies:
         while not self._policies.list():
             self._changed.clear()
             await self._changed.wait()
-        for informer in (self._pods, self._namespaces):  # large, so only where there is need
+        for informer in (self._pods, self._namespaces):  # Large, so started only when needed.
             informer.start()
             await informer.synced()
         while True:
@@ -114,7 +116,7 @@ class NetworkPolicies:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_RETRY_S if self._problem else _LOOK_S):
                     await self._changed.wait()
-                await self._seams.clock.sleep(_QUIET_S)  # changes come in bursts
+                await self._seams.clock.sleep(_QUIET_S)  # Changes come in bursts.
 
     async def _apply(self) -> None:
         policies, failure = self._policies.list(), ""
@@ -138,7 +140,7 @@ class NetworkPolicies:
         return Problem(_KIND | policy, NOT_PROGRAMMED, message)
 
     async def stop(self) -> None:
-        """What is in force stays so: pods outlive their node's actor."""
+        """Stop, but keep the rules: pods outlive their node's actor."""
         await self._tasks.stop()
         for informer in (self._policies, self._pods, self._namespaces):
             await informer.stop()

@@ -1,7 +1,7 @@
-"""Nodes and their pods as numpy columns, kept up to date event by event.
+"""Nodes and their pods as numpy columns, updated incrementally from events.
 
-Belongs here: what is true of the cluster, laid out so that a question is asked of all nodes at
-once. Does not belong here: what any plugin makes of it.
+This package stores the cluster's state so that one operation can evaluate all nodes. Scheduling
+logic belongs in the plugins.
 """
 
 from cluster.scheduler.columns.columns import Columns

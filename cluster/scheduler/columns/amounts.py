@@ -1,4 +1,4 @@
-"""Per resource, what nodes have and what their pods ask for."""
+"""The allocatable and requested amounts of each resource on each node."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Amounts:
         column.array[row] += number
 
     def read(self, columns: Mapping[str, Column], name: str) -> Numbers:
-        """The whole array; zeros for a resource that nobody has."""
+        """Return a resource's whole array, or zeros if no node has the resource."""
         if name in columns:
             array: Numbers = columns[name].array
             return array

@@ -1,4 +1,4 @@
-"""Other objects that plugins look up: claims, volumes, classes, budgets, services and so on."""
+"""The other objects that plugins look up, such as claims, volumes, budgets and Services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.machinery.meta import Object
 
 
 class Catalog:
-    """By resource ("persistentvolumes", "csinodes.storage.k8s.io") and key."""
+    """Objects by resource ("persistentvolumes", "csinodes.storage.k8s.io") and key."""
 
     def __init__(self) -> None:
         self._objects: dict[str, dict[str, Object]] = {}
@@ -19,8 +19,7 @@ class Catalog:
         self._versions: dict[str, int] = {}
 
     def put(self, resource: str, obj: Object) -> None:
-        """What was assumed of an older version of the object does not count any more, unless it
-        says that it stands beside this one."""
+        """Store an object, and drop its assumed version unless that is still valid."""
         key = meta.key(obj)
         self._objects.setdefault(resource, {})[key] = obj
         self._by_namespace.setdefault((resource, meta.namespace(obj)), {})[key] = obj
@@ -39,15 +38,18 @@ class Catalog:
     def assume(
         self, resource: str, obj: Object, stands: Callable[[Object], bool] | None = None
     ) -> None:
-        """It is about to be written so; counts until the API tells of the object again, or while
-        `stands` holds for what it tells, for what takes several writes."""
+        """Assume that an object is about to be written.
+
+        The assumption lasts until the API reports the object again. For changes that take several
+        writes, it lasts as long as `stands` holds for the reported object.
+        """
         self._assumed.setdefault(resource, {})[meta.key(obj)] = obj
         if stands is not None:
             self._stands[resource, meta.key(obj)] = stands
         self._changed(resource)
 
     def restore(self, resource: str, key: str) -> None:
-        """It is not going to be written after all."""
+        """Drop an assumption because the write will not happen."""
         self._drop_assumed(resource, key)
         self._changed(resource)
 
@@ -60,7 +62,7 @@ class Catalog:
         return self._assumed.get(resource, {}).values()
 
     def version(self, resource: str) -> int:
-        """Grows with every change of such an object."""
+        """Return a counter that increases with every change to this resource."""
         return self._versions.get(resource, 0)
 
     def _changed(self, resource: str) -> None:
@@ -77,5 +79,5 @@ class Catalog:
         return (objects | assumed).values() if assumed else objects.values()
 
     def in_namespace(self, resource: str, namespace: str) -> Iterable[Object]:
-        """Of resources that nobody assumes anything about."""
+        """Return a namespace's objects, ignoring assumptions."""
         return self._by_namespace.get((resource, namespace), {}).values()

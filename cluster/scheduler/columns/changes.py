@@ -1,4 +1,4 @@
-"""Which rows changed, so that what was computed from the rest can be kept."""
+"""Tracks changed rows, so that results computed from other rows can be reused."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 
 class Changes:
-    """An append-only log of rows, of which only the newest part is kept."""
+    """An append-only log of changed rows. Only the latest entries are kept."""
 
     limit = 4096
 
@@ -27,12 +27,12 @@ class Changes:
             self._start += half
 
     def everything(self) -> None:
-        """Rows moved: nothing that was computed before can be kept."""
+        """Invalidate all earlier results, because rows have moved."""
         self._start += len(self._rows) + 1
         self._rows.clear()
 
     def since(self, position: int) -> NDArray[np.intp] | None:
-        """The rows that changed after `position`, each once; None: any may have changed."""
+        """Return the distinct rows that changed after `position`, or None if any may have."""
         if position < self._start:
             return None
         rows = self._rows[position - self._start :]

@@ -1,7 +1,7 @@
-"""All nodes as columns, and the pods that run on them or are about to.
+"""All nodes as columns, with the pods that are bound or assumed on them.
 
-Pods are accounted by uid, so that telling of the same pod twice changes nothing; pods on nodes
-that are not known (yet) are remembered.
+Pods are tracked by UID, so adding the same pod twice changes nothing. Pods on nodes that are not
+known yet are kept.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ Taint = tuple[str, str, str]
 
 
 class Columns:
-    """`node_changes`: rows whose node changed; `pod_changes`: rows whose pods did."""
+    """The cluster state. `node_changes` and `pod_changes` log the rows whose node or pods
+    changed.
+    """
 
     def __init__(self) -> None:
         self.table = Table()
@@ -43,7 +45,7 @@ class Columns:
         self.taint_list = self.table.column(np.int32)
         self.unschedulable = self.table.column(np.bool_)
         self.claim_count = self.table.column(np.int64)
-        """How many claims the pods of each node use; one used by two pods counts twice."""
+        """The number of claims used on each node. A claim that two pods use counts twice."""
         self.ports: dict[Port, Column] = {}
         self.images: dict[str, dict[str, int]] = {}
         self._taint_numbers: dict[tuple[Taint, ...], int] = {(): 0}
@@ -51,9 +53,9 @@ class Columns:
         self._pods: dict[str, tuple[str, PodInfo]] = {}
         self._on_node: dict[str, dict[str, PodInfo]] = {}
         self.priorities: Counter[int] = Counter()
-        """How many pods of each priority there are on nodes that exist."""
+        """The number of pods of each priority on existing nodes."""
         self.claim_users: dict[str, dict[str, str]] = {}
-        """Per PersistentVolumeClaim the nodes of the pods (by uid) that use it."""
+        """By PersistentVolumeClaim: the node of each pod (by UID) that uses it."""
 
     def __len__(self) -> int:
         return len(self.table)
@@ -72,7 +74,7 @@ class Columns:
         return self._nodes[name]
 
     def put_node(self, node: Object) -> None:
-        """Add a node or bring its row up to date."""
+        """Add a node or update its row."""
         name = node["metadata"]["name"]
         known = name in self.rows
         if not known:
@@ -92,7 +94,7 @@ class Columns:
             self._rows_moved()
 
     def remove_node(self, name: str) -> None:
-        """Pods on the node stay remembered."""
+        """Remove a node's row. Its pods are kept in case the node returns."""
         if name not in self.rows:
             return
         for pod in self._on_node.get(name, {}).values():
@@ -113,7 +115,7 @@ class Columns:
         self.pod_changes.everything()
 
     def _taints(self, taints: list[Object]) -> int:
-        """Nodes mostly have one of very few lists of taints, so lists are numbered."""
+        """Intern a list of taints. Most nodes have one of very few distinct lists."""
         found = tuple((t["key"], t.get("value") or "", t["effect"]) for t in taints)
         if found not in self._taint_numbers:
             self._taint_numbers[found] = len(self.taint_lists)
@@ -135,7 +137,7 @@ class Columns:
     # Pods
 
     def put_pod(self, node: str, pod: PodInfo) -> None:
-        """Account a pod to a node; wherever it was accounted before, it is not any more."""
+        """Account a pod to a node, and remove it from its previous node."""
         before, known = self._pods.get(pod.uid, ("", None))
         if known is not None and before == node and known.counts_like(pod):
             self._pods[pod.uid] = (node, pod)
@@ -150,7 +152,7 @@ class Columns:
             self._account(self.rows[node], pod, 1)
 
     def remove_pod(self, uid: str) -> bool:
-        """Whether it was accounted anywhere."""
+        """Remove a pod. Return whether it was accounted to any node."""
         node, pod = self._pods.pop(uid, ("", None))
         if pod is None:
             return False
@@ -169,9 +171,9 @@ class Columns:
     def what_if(
         self, add: Iterable[tuple[str, PodInfo]] = (), remove: Iterable[str] = ()
     ) -> Iterator[None]:
-        """Within the block pods are, or are not, on nodes; afterwards all is as before.
+        """Temporarily add and remove pods for the duration of the block.
 
-        Pods that are added must not be accounted already.
+        The added pods must not be accounted already.
         """
         added = [*add]
         removed = [self._pods[uid] for uid in remove if uid in self._pods]
@@ -210,5 +212,5 @@ class Columns:
             self.ports[port].array[row] += sign
 
     def count(self, question: Question) -> Numbers:
-        """Per node, how many of its pods are meant. Not to be changed."""
+        """Return the number of matching pods on each node. Do not modify the array."""
         return self.selector_counts.count(question, self.placed())[: len(self)]

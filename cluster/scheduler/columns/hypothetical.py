@@ -1,4 +1,4 @@
-"""Rows as they would be with other pods on them, without touching the columns."""
+"""A view of rows with pods added or removed, without modifying the columns."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 
 class Hypothetical(View):
-    """What pods take of their own node is as they say; anything about other nodes is as it is.
+    """A view in which pods affect only their own node's resources and ports.
 
-    So plugins of scope NODE and PODS can be asked, others can not.
+    It therefore works for plugins with scope NODE or PODS, but not for others.
     """
 
     def __init__(self, columns: Columns, rows: NDArray[np.intp]) -> None:
@@ -41,7 +41,7 @@ class Hypothetical(View):
         return {**self.columns.ports, **self._ports}
 
     def account(self, changes: Iterable[tuple[int, PodInfo]], sign: int) -> None:
-        """Pods come to (or with -1, leave) the nodes at these places of the view."""
+        """Add pods to the nodes at these positions of the view, or remove them with `sign` -1."""
         alike: dict[tuple[tuple[str, int], ...], list[int]] = {}
         for place, pod in changes:
             alike.setdefault(pod.wanted, []).append(place)

@@ -1,4 +1,4 @@
-"""Labels of nodes: per key a column of numbers that stand for its values."""
+"""Node labels, stored as one column of value IDs per key."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.scheduler.columns.table import Column, Table
 
 
 class Labels:
-    """Number 0 means that the node lacks the label. Numbers are never used again."""
+    """Label columns. ID 0 means that the node lacks the label. IDs are never reused."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -32,7 +32,7 @@ class Labels:
         self._keys[name] = frozenset(labels)
 
     def forget(self, name: str) -> None:
-        """The node is gone; its row is the table's to clear."""
+        """Forget a deleted node. The table clears its row."""
         self._keys.pop(name, None)
 
     def _number(self, key: str, value: str) -> int:
@@ -43,7 +43,7 @@ class Labels:
         return numbers[value]
 
     def column(self, key: str) -> NDArray[np.int32] | None:
-        """Whole array of the key's numbers; None if no node ever had the label."""
+        """Return the whole array of a key's value IDs, or None if no node ever had the key."""
         return self._columns[key].array if key in self._columns else None
 
     def numbers(self, key: str, values: Iterable[str]) -> list[int]:
@@ -51,5 +51,5 @@ class Labels:
         return [known[value] for value in values if value in known]
 
     def values(self, key: str) -> list[str]:
-        """What each number stands for; the first entry, of number 0, stands for nothing."""
+        """Return the value of each ID. The entry for ID 0 is a placeholder."""
         return self._values.get(key, [""])

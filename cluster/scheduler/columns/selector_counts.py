@@ -1,8 +1,7 @@
-"""Caches how many pods of each node a selector matches, and how many have a term of affinity.
+"""Caches per-node counts of the pods that match a selector or have an affinity term.
 
-The first question for a selector counts all pods; from then on each pod that comes or goes updates
-the count. The counts that were asked for least recently are dropped. Pods with equal labels are
-matched once.
+The first query for a selector counts all pods. After that, each added or removed pod updates the
+count. The least recently used counts are evicted. Pods with equal labels are matched once.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from cluster.scheduler.model.terms import Pods, Term, Weighted
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """How many pods do all of `pods` match? `living`: only those that are not being deleted."""
+    """A query for pods that match all of `pods`. With `living`, terminating pods are excluded."""
 
     pods: tuple[Pods, ...]
     living: bool = False
@@ -32,7 +31,7 @@ Placed = Iterable[tuple[str, PodInfo]]
 
 class SelectorCounts:
     limit = 512
-    """How many selectors have a cached count."""
+    """The maximum number of cached counts."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
@@ -41,7 +40,7 @@ class SelectorCounts:
         self._answers: dict[Hashable, list[Column]] = {}
 
     def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Counts that select namespaces have to begin again."""
+        """Update a namespace's labels, and invalidate the counts that select namespaces."""
         if self._namespaces.get(name) == labels:
             return
         if labels is None:
@@ -57,7 +56,7 @@ class SelectorCounts:
         return pods.match(pod.namespace, pod.labels, self._namespaces)
 
     def count(self, question: Question, placed: Placed) -> Numbers:
-        """Whole array: how many pods of each node; `placed` are all there are."""
+        """Return the whole array of per-node counts. `placed` yields all pods."""
         column = self._counts.pop(question, None)
         if column is None:
             column = self._begin(question, placed)
@@ -97,7 +96,7 @@ class SelectorCounts:
 
 
 class Owners:
-    """Per distinct term of affinity, how many pods of each node have it."""
+    """For each distinct affinity term, the number of pods on each node that have it."""
 
     def __init__(self, table: Table) -> None:
         self._table = table

@@ -1,4 +1,4 @@
-"""Columns of equal length, whose rows are packed: the last one fills the gap of one removed."""
+"""Columns of equal length with dense rows. The last row replaces a removed one."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Rows = slice | NDArray[np.intp]
 
 
 class Column:
-    """`array` may be longer than the table; only the first `Table.size` entries count."""
+    """One column. Only the first `Table.size` entries of `array` are valid."""
 
     __slots__ = ("__weakref__", "array")
 
@@ -23,7 +23,7 @@ class Column:
 
 
 class Table:
-    """A column that nobody refers to any more is forgotten."""
+    """A table. It holds its columns by weak reference."""
 
     def __init__(self) -> None:
         self.names: list[str] = []
@@ -35,7 +35,7 @@ class Table:
         return len(self.names)
 
     def column(self, dtype: Any = np.int64) -> Column:
-        """A new one, of zeros."""
+        """Add a column of zeros."""
         made = Column(np.zeros(self._capacity, dtype))
         self._columns.add(made)
         return made
@@ -59,7 +59,7 @@ class Table:
             self.rows[moved] = row
 
     def mask(self, names: Any) -> Mask:
-        """The rows of those of these names that exist."""
+        """Return a mask of the rows with these names, ignoring unknown names."""
         result = np.zeros(len(self.names), np.bool_)
         result[[self.rows[name] for name in names if name in self.rows]] = True
         return result

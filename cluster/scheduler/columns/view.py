@@ -1,4 +1,4 @@
-"""Some or all rows of the columns: what plugins read. Arrays are not to be changed."""
+"""A view of some or all rows, which plugins read. Its arrays must not be modified."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class View:
         return names if isinstance(self.rows, slice) else [names[row] for row in self.rows]
 
     def take(self, whole: NDArray[Any]) -> NDArray[Any]:
-        """Of an array with an entry for every node, those of this view."""
+        """Select this view's rows from an array with one entry per node."""
         return whole[self.rows]
 
     def named(self, names: Iterable[str]) -> Mask:
@@ -53,14 +53,14 @@ class View:
         return amounts.read(amounts.requested, resource)[self.rows]
 
     def scored(self, resource: str) -> Numbers:
-        """As `requested`, with defaults for containers that ask for no cpu or memory."""
+        """Like `requested`, with default requests for containers without cpu or memory."""
         amounts = self.columns.amounts
         return amounts.read(amounts.scored, resource)[self.rows]
 
     # Labels
 
     def values(self, key: str) -> NDArray[np.int32]:
-        """Numbers that stand for the label's values; 0: the node lacks it."""
+        """Return each node's value ID for a label, or 0 if it lacks the label."""
         column = self.columns.labels.column(key)
         if column is None:
             return np.zeros(self.size, np.int32)
@@ -78,10 +78,10 @@ class View:
         mask: Mask = found == numbers[0] if len(numbers) == 1 else np.isin(found, numbers)
         return mask
 
-    # Taints and the rest
+    # Taints and ports
 
     def of_taints(self, per_list: NDArray[Any]) -> NDArray[Any]:
-        """From something about each of `columns.taint_lists` to the same about each node."""
+        """Expand an array with one entry per `columns.taint_lists` to one entry per node."""
         result: NDArray[Any] = per_list[self.columns.taint_list.array[self.rows]]
         return result
 
@@ -91,7 +91,7 @@ class View:
         return mask
 
     def ports(self) -> Iterable[Port]:
-        """Every host port that some pod has."""
+        """Return every host port that any pod uses."""
         return self.columns.ports
 
     def port_users(self, port: Port) -> Numbers:

@@ -1,5 +1,5 @@
-"""Devices that drivers publish and claims ask for (dynamic resource allocation). Pure.
+"""Device allocation for dynamic resource allocation (DRA). Pure.
 
-Belongs here: what devices a node has, which of them a request selects, and finding a set that
-satisfies all claims of a pod. Does not belong here: how the scheduler's plugin writes it down.
+This package finds a node's devices, matches them to requests, and searches for a set that satisfies
+all claims of a pod. The DynamicResources plugin writes the result.
 """

@@ -1,4 +1,4 @@
-"""Finding devices for all claims of a pod on one node, by search with backtracking. Pure."""
+"""A backtracking search for devices that satisfy all claims of a pod on one node. Pure."""
 
 from __future__ import annotations
 
@@ -11,20 +11,19 @@ from cluster.scheduler.devices.pools import Amounts, Device
 from cluster.scheduler.plugins.tolerations import tolerated
 
 Selects = Callable[[Object, Device], bool]
-"""Whether a request (exact or alternative) selects a device, by class and selectors."""
+"""Whether a request or an alternative selects a device, by its class and selectors."""
 
 STEPS = 20_000
-"""Steps of one search. A request that needs more counts as impossible."""
+"""The step limit of a search. A request that needs more steps counts as unsatisfiable."""
 
 
 class TooHard(Exception):
-    """The search was given up."""
+    """The search exceeded its step limit."""
 
 
 @dataclass(frozen=True)
 class Picked:
-    """One device for one request of the claim with that number; `share` of its capacity, if others
-    may have the rest."""
+    """A device chosen for a request of claim number `claim`. `share` is set if it is shared."""
 
     claim: int
     request: str
@@ -41,7 +40,7 @@ class Search:
         ledger: Ledger,
         selects: Selects,
     ) -> None:
-        """`ledger`: what belongs to claims already."""
+        """`ledger` holds the existing allocations."""
         self._claims, self._devices = claims, devices
         self._ledger, self._selects = ledger.copy(), selects
         self._picked: list[Picked] = []
@@ -53,11 +52,11 @@ class Search:
         ]
 
     def run(self) -> list[Picked] | None:
-        """All devices, or None if not all claims can be satisfied. Raises TooHard."""
+        """Return the chosen devices, or None if a claim cannot be satisfied. Raises TooHard."""
         return self._picked if self._request(0) else None
 
     def _request(self, at: int) -> bool:
-        """Satisfy this request and all after it; the first alternative that works is taken."""
+        """Satisfy this request and all later ones, using the first alternative that works."""
         if at == len(self._requests):
             return True
         number, request = self._requests[at]
@@ -131,7 +130,7 @@ class Search:
             self._ledger.give_back(picked.device, picked.share)
 
     def _constrained(self, claim: int) -> bool:
-        """Whether the claim's constraints hold for what has been picked so far."""
+        """Whether the claim's constraints hold for the devices chosen so far."""
         given = (self._claims[claim]["spec"].get("devices") or {}).get("constraints") or ()
         mine = [picked for picked in self._picked if picked.claim == claim]
         return all(_holds(constraint, mine) for constraint in given)

@@ -1,7 +1,7 @@
-"""Extended resources that nodes provide through DRA: a ResourceClaim stands for them. Pure.
+"""Extended resources that are backed by DRA, through a generated ResourceClaim. Pure.
 
-A DeviceClass says as which extended resource its devices count. A node that has the resource
-itself, from a device plugin, needs no claim.
+A DeviceClass names the extended resource that its devices provide. No claim is needed on a node
+that provides the resource through a device plugin.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
 
 
 def of_classes(pod: PodInfo, catalog: Catalog) -> dict[str, str]:
-    """The pod's extended resources that a DeviceClass stands for, with the name of the class."""
+    """Map each of the pod's DRA-backed extended resources to its DeviceClass."""
     found = {
         name: device_class(name, catalog)
         for name, count in pod.wanted
@@ -30,7 +30,7 @@ def of_classes(pod: PodInfo, catalog: Catalog) -> dict[str, str]:
 
 
 def device_class(resource: str, catalog: Catalog) -> str:
-    """The newest class that says so; "" for none."""
+    """Return the newest DeviceClass that provides a resource, or ""."""
     if resource.startswith(OF_CLASS):
         name = resource.removeprefix(OF_CLASS)
         return name if catalog.get(CLASSES, name) else ""
@@ -45,7 +45,7 @@ def device_class(resource: str, catalog: Catalog) -> str:
 
 
 def claim(pod: PodInfo, requests: Sequence[Object]) -> Object:
-    """It gets its name from the API server; until then it goes by the pod's uid."""
+    """Build the generated claim. It is named after the pod's UID until it is created."""
     owner = {"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid}
     metadata = {
         "name": f"<{pod.uid}>",
@@ -67,7 +67,7 @@ def is_claim_of(pod: PodInfo, claim: Object) -> bool:
 
 @dataclass(frozen=True)
 class _Container:
-    """`ends`: an init container that is no sidecar; its devices are free for what comes later."""
+    """A container. `ends` marks a regular init container, whose devices later ones can reuse."""
 
     number: int
     given: Object
@@ -93,8 +93,11 @@ class _Container:
 def requests_and_mappings(
     spec: Object, classes: Mapping[str, str]
 ) -> tuple[list[Object], list[Object]]:
-    """`classes` by resource. What the claim asks for, and which container gets which of it, as in
-    the pod's `extendedResourceClaimStatus`."""
+    """Return the claim's requests, and their mapping to containers.
+
+    `classes` maps resources to DeviceClasses. The mappings have the format of the pod's
+    `extendedResourceClaimStatus`.
+    """
     containers = _containers(spec)
     requests: list[Object] = []
     mappings: list[Object] = []
@@ -116,8 +119,11 @@ def requests_and_mappings(
 def _of_init_containers(
     asking: Iterable[_Container], resource: str, of_class: str, lasting: Mapping[int, Object]
 ) -> tuple[list[Object], list[Object]]:
-    """They use the devices of containers that start later. What they need beside those is asked
-    for once, as they run one after another."""
+    """Return the requests and mappings for init containers.
+
+    They reuse the devices of later containers. Any extra devices are requested only once, because
+    init containers run one after another.
+    """
     found: list[tuple[_Container, list[Object], int]] = []
     for container in asking:
         if container.ends:
@@ -138,7 +144,7 @@ def _of_init_containers(
 def _lent(
     container: _Container, resource: str, lasting: Mapping[int, Object]
 ) -> tuple[list[Object], int]:
-    """The requests of later containers that it can use, and how much it lacks then."""
+    """Return the later containers' requests that a container can reuse, and its shortfall."""
     lent, left = [], container.count(resource)
     for number, request in lasting.items():
         if number > container.number and left > 0:

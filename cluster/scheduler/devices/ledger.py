@@ -1,4 +1,4 @@
-"""What is left of devices: whose they are, of counters that several share, of capacity. Pure."""
+"""Tracks the allocated devices, shared counters and consumed capacity. Pure."""
 
 from __future__ import annotations
 
@@ -12,13 +12,16 @@ from cluster.scheduler.devices.pools import Amounts, Device, Identity
 
 
 class Ledger:
-    """A device belongs to one claim, or to as many as its capacity has room for if it allows
-    several allocations. Either way it consumes its counters once."""
+    """The usage of devices.
+
+    A device belongs to one claim or, if it allows multiple allocations, to as many as fit its
+    capacity. It consumes its counters once in both cases.
+    """
 
     def __init__(
         self, taken: Iterable[tuple[Identity, Amounts]], published: Iterable[Device]
     ) -> None:
-        """`taken`: devices of claims, each with the capacity that the claim has of it."""
+        """`taken` holds the allocated devices, each with the capacity that its claim consumes."""
         self._users: Counter[Identity] = Counter()
         self._spent: Counter[tuple[str, ...]] = Counter()
         known = {device.identity: device for device in published}
@@ -62,8 +65,10 @@ class Ledger:
 
 
 def share(device: Device, asked: Object) -> Amounts | None:
-    """What one allocation takes of each capacity of a device that allows several: what is asked
-    for, or the default, rounded up as the device says. None: it has not as much."""
+    """Return the capacity that one allocation consumes, or None if the device has too little.
+
+    This is the requested or default amount, rounded up by the device's policy.
+    """
     wanted = (asked.get("capacity") or {}).get("requests") or {}
     if not wanted and not device.shareable:
         return {}
@@ -79,7 +84,7 @@ def share(device: Device, asked: Object) -> Amounts | None:
 
 
 def _rounded(asked: str | None, given: Mapping[str, Any]) -> int | None:
-    """As the capacity's requestPolicy has it; without one, all of it unless less is asked for."""
+    """Apply a capacity's requestPolicy. Without a request or a default, all of it is used."""
     policy: Mapping[str, Any] = given.get("requestPolicy") or {}
     if asked is None:
         return quantity.parse(policy.get("default") or given["value"])

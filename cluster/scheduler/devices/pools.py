@@ -1,4 +1,4 @@
-"""Devices from ResourceSlices: complete pools of their newest generation. Pure."""
+"""Reads devices from ResourceSlices, using the latest complete generation of each pool. Pure."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from cluster.scheduler.plugins.node_selector import any_term
 Identity = tuple[str, str, str]
 """(driver, pool, device)"""
 Amounts = Mapping[str, int]
-"""By name, in nano units."""
+"""Amounts by name, in nano-units."""
 Counted = Mapping[tuple[str, ...], int]
-"""Of the counters of pools, in nano units."""
+"""Amounts by pool counter, in nano-units."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -25,17 +25,17 @@ class Device:
     identity: Identity
     given: Object
     place: Object
-    """Where it can be used: nodeName, nodeSelector or allNodes, of the slice or its own."""
+    """Where the device is available: its own or its slice's nodeName, nodeSelector or allNodes."""
     consumes: Counted = field(default_factory=dict)
     limits: Counted = field(default_factory=dict)
-    """What there is of all counters of its pool."""
+    """The capacity of all counters in its pool."""
 
     @property
     def driver(self) -> str:
         return self.identity[0]
 
     def attribute(self, name: str) -> Object | None:
-        """By its qualified name ("driver.example.com/model")."""
+        """Look up an attribute by its qualified name ("driver.example.com/model")."""
         attributes: Object = self.given.get("attributes") or {}
         domain, _, bare = name.rpartition("/")
         found = attributes.get(name)
@@ -45,7 +45,7 @@ class Device:
 
     @property
     def shareable(self) -> bool:
-        """Several claims may have a part of it each."""
+        """Whether several claims can each use part of the device."""
         return bool(self.given.get("allowMultipleAllocations"))
 
     @property
@@ -54,7 +54,7 @@ class Device:
 
 
 def devices(slices: Iterable[Object]) -> list[Device]:
-    """In the order of driver, pool and publication."""
+    """Return all devices, ordered by driver, pool and publication order."""
     pools: dict[tuple[str, str], list[Object]] = {}
     for each in slices:
         spec = each["spec"]
@@ -73,8 +73,11 @@ def devices(slices: Iterable[Object]) -> list[Device]:
 
 
 def _limits(slices: Iterable[Object]) -> Counted:
-    """Counters belong to a slice, and its devices consume them; or to the whole pool, if they
-    are published in a slice without devices (as releases after 1.34 have it)."""
+    """Return the counter capacities.
+
+    Counters belong to the slice that declares them or, if that slice has no devices (as after
+    Kubernetes 1.34), to the whole pool.
+    """
     found = {}
     for each in slices:
         for group in each["spec"].get("sharedCounters") or ():
@@ -99,7 +102,7 @@ def _counter(slice_: Object, group: str, name: str) -> tuple[str, ...]:
 
 
 def _complete(slices: Sequence[Object]) -> Sequence[Object]:
-    """Those of the newest generation, if all of them are there."""
+    """Return the slices of a pool's latest generation, or none if any is missing."""
     newest = max(each["spec"]["pool"].get("generation", 0) for each in slices)
     found = [s for s in slices if s["spec"]["pool"].get("generation", 0) == newest]
     wanted = found[0]["spec"]["pool"].get("resourceSliceCount", 1)
@@ -108,7 +111,7 @@ def _complete(slices: Sequence[Object]) -> Sequence[Object]:
 
 
 def usable_on(view: View, place: Object) -> Mask:
-    """Nodes from which devices of this place can be used."""
+    """Return the nodes that can use a device with this `place`."""
     if place.get("allNodes"):
         return view.all()
     if place.get("nodeName"):
@@ -118,7 +121,7 @@ def usable_on(view: View, place: Object) -> Mask:
 
 
 def by_node(view: View, found: Iterable[Device]) -> list[list[Device]]:
-    """Per node of the view, the devices that it can use."""
+    """Return the devices that each node of the view can use."""
     result: list[list[Device]] = [[] for _ in range(len(view))]
     masks: dict[int, Sequence[int]] = {}
     for device in found:

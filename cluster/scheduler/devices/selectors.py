@@ -1,4 +1,4 @@
-"""CEL expressions about devices. Pure."""
+"""Evaluates CEL device selectors. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.scheduler.devices.pools import Device
 
 
 class Domains(dict[str, Any]):
-    """A domain of which the device says nothing is empty, not missing."""
+    """A map in which an unknown domain is empty instead of missing."""
 
     def __contains__(self, key: object) -> bool:
         return isinstance(key, str)
@@ -22,7 +22,7 @@ class Domains(dict[str, Any]):
 
 
 def selects(expression: str, device: Device) -> bool:
-    """Raises CelError, also where the answer is no truth value."""
+    """Evaluate a selector. Raises CelError, also if the result is not a boolean."""
     answer = compiled(expression).evaluate({"device": described(device)}, Meter(MAX_COST))
     if not isinstance(answer, bool):
         raise CelError(f"CEL expression must return bool: {expression}")
@@ -30,7 +30,7 @@ def selects(expression: str, device: Device) -> bool:
 
 
 def described(device: Device) -> Object:
-    """The device as expressions see it; names without a domain are of its driver's."""
+    """Build the `device` variable. Unqualified names belong to the driver's domain."""
     return {
         "driver": device.driver,
         "attributes": _by_domain(device, "attributes", _attribute),

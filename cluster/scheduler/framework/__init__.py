@@ -1,7 +1,7 @@
 """Extension points, profiles and the scheduling cycle.
 
-A plugin is asked about all nodes at once: it gets a `View` of the columns and answers with masks
-and scores. Belongs here: what holds whatever the plugins are. Does not: any one plugin, I/O.
+A plugin evaluates all nodes at once: it receives a `View` of the columns and returns masks and
+scores. This package contains no specific plugins and no I/O.
 """
 
 from cluster.scheduler.framework.plugin import (

@@ -1,4 +1,4 @@
-"""Many pods at once, one after the other: each sees what those before it took. Pure."""
+"""Schedules many pods in sequence, each seeing the placements before it. Pure."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 @dataclass
 class Outcome:
-    """`bindings`: node by pod uid; `failed`: decisions without a node by pod uid."""
+    """The node of each bound pod (`bindings`) and the decision for each `failed` pod, by UID."""
 
     bindings: dict[str, str] = field(default_factory=dict)
     failed: dict[str, Decision] = field(default_factory=dict)
 
 
 def schedule(cycle: Cycle, pods: Iterable[PodInfo]) -> Outcome:
-    """(columns, pods) -> (bindings, reasons). The columns then have the pods that were bound."""
+    """Schedule pods in order, and add those that fit to the columns."""
     outcome = Outcome()
     for pod in pods:
         decision = cycle.decide(pod)

@@ -1,6 +1,6 @@
-"""The scheduling cycle: filters rule nodes out, scores rank what remains. Pure.
+"""The scheduling cycle: filters exclude nodes, and scores rank the rest. Pure.
 
-Scheduling the same pods over the same columns with the same choices gives the same decisions.
+The same pods, columns and tie-breaking choices always give the same decisions.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from cluster.scheduler.framework.profile import Profile
 from cluster.scheduler.model.pod_info import PodInfo
 
 Choose = Callable[[int], int]
-"""From a number of equally good nodes to the index of one (upstream picks at random)."""
+"""Picks an index among a number of equally good nodes. Upstream picks at random."""
 
 
 FEW = 16
-"""Up to this many nodes are evaluated alone, without filling the cache for all nodes."""
+"""Up to this many candidate nodes are evaluated directly, without filling the cache."""
 
 
 def first(count: int) -> int:
@@ -37,7 +37,7 @@ def first(count: int) -> int:
 
 
 class Cycle:
-    """Decides for the pods of one profile. Reads the columns; the caller accounts what it binds."""
+    """Decides for the pods of one profile. It only reads the columns; the caller updates them."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Cycle:
         self._cluster_filters = [p for p in profile.filters if p.scope is Scope.CLUSTER]
 
     def decide(self, pod: PodInfo) -> Decision:
-        """The best node; or why there is none, and what PostFilter plugins would do about it."""
+        """Return the best node, or a diagnosis and the result of the PostFilter plugins."""
         feasible, evaluation, refused = self.feasible(pod)
         if refused is None and feasible.any():
             return self.select(pod, feasible, evaluation)
@@ -66,7 +66,7 @@ class Cycle:
         evaluation: Evaluation | None,
         more: Scores | None = None,
     ) -> Decision:
-        """The best of the feasible nodes, of which there is at least one. `more`: extra scores."""
+        """Pick the best of one or more feasible nodes. `more` holds additional scores."""
         count = int(np.count_nonzero(feasible))
         if nominated := self._nominated(pod, feasible):
             return Decision(nominated, count)
@@ -79,7 +79,7 @@ class Cycle:
         return Decision(self.columns.names[best[self.choose(len(best))]], count)
 
     def _nominated(self, pod: PodInfo, feasible: Mask) -> str:
-        """The node on which room was made for the pod, if it fits there now."""
+        """Return the pod's nominated node if the pod now fits there, or ""."""
         node = self.nominations.node_of(pod.uid) or pod.nominated
         row = self.columns.rows.get(node) if node else None
         return node if row is not None and feasible[row] else ""
@@ -87,7 +87,7 @@ class Cycle:
     # Filters
 
     def feasible(self, pod: PodInfo) -> tuple[Mask, Evaluation | None, Refused | None]:
-        """Nodes that all filters let through (meaningless after a refusal)."""
+        """Return the nodes that pass all filters. The mask is meaningless after a refusal."""
         only, refused = self._pre_filter(pod)
         if refused is not None:
             return np.zeros(len(self.columns), np.bool_), None, refused
@@ -101,7 +101,7 @@ class Cycle:
         return result, evaluation, None
 
     def _pre_filter(self, pod: PodInfo) -> tuple[frozenset[str] | None, Refused | None]:
-        """The only nodes that come into question (None: any), or why none does."""
+        """Return the set of candidate nodes (None for all), or a refusal."""
         only: frozenset[str] | None = None
         for plugin in self.profile.pre_filters:
             answer = plugin.pre_filter(self.columns, pod)
@@ -121,7 +121,7 @@ class Cycle:
         return result
 
     def _fits_on(self, pod: PodInfo, only: frozenset[str]) -> Mask:
-        """Pods of DaemonSets each ask for another node: what is found out is of use once."""
+        """Filter a few nodes without the cache, which would not help DaemonSet pods."""
         result = self.columns.table.mask(only)
         rows = np.flatnonzero(result)
         filters = [p for p in self.profile.filters if p.filters(pod, self.columns)]
@@ -129,12 +129,12 @@ class Cycle:
         return result
 
     def dynamic_filters(self, pod: PodInfo) -> list[FilterPlugin]:
-        """Those whose answer about a node changes with the pods of the cluster."""
+        """Return the filters whose results depend on other pods."""
         found = self.profile.filters
         return [p for p in found if p.scope is not Scope.NODE and p.filters(pod, self.columns)]
 
     def _leave_room(self, pod: PodInfo, feasible: Mask) -> None:
-        """Nodes must also do with the pods that are nominated for them."""
+        """Exclude the nodes on which the pod does not fit together with their nominated pods."""
         rows = self.columns.rows
         before = self.nominations.before(pod)
         before = {n: pods for n, pods in before.items() if n in rows and feasible[rows[n]]}
@@ -154,7 +154,7 @@ class Cycle:
     # Scores
 
     def scores(self, pod: PodInfo, feasible: Mask, evaluation: Evaluation | None = None) -> Scores:
-        """Weighted sums per node; only those of feasible nodes mean anything."""
+        """Return each node's weighted score. Only the scores of feasible nodes are valid."""
         evaluation = evaluation or self._evaluations.of(pod)
         total, view = evaluation.total, View(self.columns)
         for plugin, weight in self.profile.scores:
@@ -169,12 +169,12 @@ class Cycle:
             total += weight * plugin.normalize(raw, feasible)
         return total
 
-    # When no node will do
+    # Unschedulable pods
 
     def diagnose(self, pod: PodInfo) -> Diagnosis:
-        """A node counts for the first filter that rejects it, with all of that filter's reasons.
+        """Explain why no node fits. Each node is counted under the first filter that rejects it.
 
-        Pods that are nominated for nodes count as if they were there.
+        Nominated pods count as running on their nodes.
         """
         before = self.nominations.before(pod) if len(self.nominations) else {}
         added = [(node, nominated) for node, pods in before.items() for nominated in pods]
@@ -221,7 +221,7 @@ class Cycle:
             diagnosis.plugins.add(plugin)
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis) -> Nomination | None:
-        """The first plugin that finds a node, or what all of them had to say."""
+        """Return the first nomination with a node, or the combined messages of all plugins."""
         messages, keeps = [], False
         for plugin in self.profile.post_filters if diagnosis.node_count else ():
             nomination = plugin.post_filter(self, pod, diagnosis)

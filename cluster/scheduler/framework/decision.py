@@ -1,4 +1,4 @@
-"""The outcome of a scheduling cycle: a node, or why there is none, as upstream words it."""
+"""The outcome of a scheduling cycle: a node, or a diagnosis in upstream's wording."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ NO_VICTIMS = "No preemption victims found for incoming pod"
 
 @dataclass
 class Diagnosis:
-    """Why no node will do. `resolvable`: nodes that would fit if enough pods were gone."""
+    """Why no node fits. `resolvable` marks the nodes where preemption could help."""
 
     node_count: int
     reasons: Counter[str] = field(default_factory=Counter)
     refusal: str = ""
     resolvable: Mask | None = None
     plugins: set[str] = field(default_factory=set)
-    """Those that rejected a node: one of them has to see a change before another try."""
+    """The plugins that rejected a node. The pod is retried when one of them sees a change."""
 
     def message(self, addition: str = "") -> str:
-        """Upstream's FitError; `addition` is what PostFilter plugins had to say."""
+        """Format upstream's FitError. `addition` is the message of the PostFilter plugins."""
         if not self.node_count:
             return "no nodes available to schedule pods"
         parts = [f"0/{self.node_count} nodes are available:"]
@@ -42,7 +42,7 @@ def histogram(reasons: Iterable[tuple[str, int]]) -> str:
 
 @dataclass(frozen=True)
 class Decision:
-    """`node` is "" if there is none; `feasible_count` nodes would have done."""
+    """The chosen `node`, or "" if there is none, and the number of feasible nodes."""
 
     node: str = ""
     feasible_count: int = 0

@@ -1,4 +1,4 @@
-"""The extension points round a binding: they may wait and write; the decision has been made."""
+"""The extension points of the binding cycle. They run after the decision and may do I/O."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Handle:
-    """What such plugins have at hand."""
+    """The facilities that binding plugins can use."""
 
     columns: Columns
     client: Client
@@ -27,39 +27,39 @@ class Handle:
 
 
 class Unbindable(Exception):
-    """The pod cannot be bound now. Its condition says why, and it is tried again later."""
+    """The pod cannot be bound now. The reason goes into its condition, and it is retried."""
 
 
 class ReservePlugin(Plugin, ABC):
     @abstractmethod
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Take what the pod will use, so that the next decision knows. Raises Unbindable."""
+        """Reserve what the pod will use, so that later decisions see it. Raises Unbindable."""
 
     @abstractmethod
     def unreserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Give it back; also called when `reserve` never was."""
+        """Undo `reserve`. This is also called if `reserve` never ran."""
 
 
 class PermitPlugin(Plugin, ABC):
     @abstractmethod
     async def permit(self, handle: Handle, pod: PodInfo, node: str) -> None:
-        """Return when the pod may be bound, however long that takes. Raises Unbindable."""
+        """Wait, without a time limit, until the pod may be bound. Raises Unbindable."""
 
 
 class PreBindPlugin(Plugin, ABC):
     def waits(self, columns: Columns, pod: PodInfo) -> bool:
-        """Whether `pre_bind` may take long for this pod: then its status tells its node before."""
+        """Whether `pre_bind` may be slow for this pod. If so, nominatedNodeName is set first."""
         return False
 
     @abstractmethod
     async def pre_bind(self, handle: Handle, pod: PodInfo, node: str) -> None:
-        """Write what has to be there before the pod is on its node. Raises Unbindable."""
+        """Write the objects that must exist before the pod is bound. Raises Unbindable."""
 
 
 class BindPlugin(Plugin, ABC):
     @abstractmethod
     async def bind(self, handle: Handle, pod: PodInfo, node: str) -> bool | None:
-        """True: it is bound; False: surely not; None: not this plugin's pod, ask the next."""
+        """Return True if bound, False if certainly not, or None to leave it to the next plugin."""
 
 
 class PostBindPlugin(Plugin, ABC):

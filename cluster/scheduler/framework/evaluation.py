@@ -1,7 +1,7 @@
-"""What plugins that look at single nodes say of every node: kept, and renewed where it changed.
+"""Caches the results of node-local plugins for all nodes, and updates the changed rows.
 
-Pods with the same signature share one evaluation. After a binding only the node that took the
-pod is asked again.
+Pods with the same signature share one evaluation. After a binding, only the node that received the
+pod is evaluated again.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 
 def passing(view: View, pod: PodInfo, filters: Iterable[FilterPlugin]) -> Mask:
-    """Which nodes of the view none of the filters rejects."""
+    """Return the nodes of the view that pass all filters."""
     result = view.all()
     for plugin in filters:
         for rejection in plugin.filter(view, pod):
@@ -28,8 +28,11 @@ def passing(view: View, pod: PodInfo, filters: Iterable[FilterPlugin]) -> Mask:
 
 
 class Evaluation:
-    """`fits`: nodes that filters of scope NODE and PODS let through; `raw` scores by plugin name,
-    `total` the weighted sum of those that need no normalization."""
+    """Cached results.
+
+    `fits` marks the nodes that pass the filters with scope NODE and PODS. `raw` holds scores by
+    plugin name, and `total` the weighted sum of the scores that need no normalization.
+    """
 
     def __init__(self, columns: Columns, profile: Profile, pod: PodInfo) -> None:
         self._columns = columns
@@ -101,7 +104,7 @@ class Evaluation:
 
 
 class Evaluations:
-    """The newest of them, by signature. DeviceClasses change what nodes have for a pod."""
+    """The most recent evaluations by pod signature. A DeviceClass change invalidates them."""
 
     limit = 128
 

@@ -1,4 +1,4 @@
-"""What happens in the cluster, as far as it may let a pod be scheduled that could not be."""
+"""Cluster events that may make an unschedulable pod schedulable."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 @dataclass(frozen=True)
 class ClusterEvent:
-    """`resource`: "nodes", "pods", "persistentvolumeclaims"...; `kind`: add, update or delete.
+    """A change to a `resource` such as "nodes" or "pods". `kind` is add, update or delete.
 
-    add, update and delete of pods are told of pods with a node; of one that waits for a node,
-    "pending". `old` is None on add, `new` on delete.
+    For pods, those kinds apply only to scheduled pods; an unscheduled pod has the kind "pending".
+    `old` is None on add, and `new` is None on delete.
     """
 
     resource: str
@@ -24,12 +24,12 @@ class ClusterEvent:
 
     @property
     def obj(self) -> Object:
-        """The newest state that is known."""
+        """The latest known state of the object."""
         return self.new or self.old or {}
 
     @cached_property
     def pod(self) -> PodInfo:
-        """Of an event about a pod."""
+        """The pod that a pod event is about."""
         return PodInfo.of(self.obj)
 
     def is_(self, resource: str, *kinds: str) -> bool:
@@ -37,11 +37,11 @@ class ClusterEvent:
 
 
 Events = frozenset[tuple[str, str]]
-"""(resource, kind): what a plugin wants to hear of."""
+"""The (resource, kind) pairs that a plugin subscribes to."""
 
 
 def events(**kinds: str) -> Events:
-    """`events(nodes="add update", pods="delete")`; "__" stands for a dot."""
+    """Build a subscription: `events(nodes="add update", pods="delete")`. "__" means a dot."""
     return frozenset(
         (resource.replace("__", "."), kind)
         for resource, names in kinds.items()

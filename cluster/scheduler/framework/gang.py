@@ -1,4 +1,4 @@
-"""Groups of pods that are scheduled together: enough of them at once, or none. Pure."""
+"""Gang scheduling: either enough pods of a group get nodes at once, or none does. Pure."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from cluster.scheduler.model.pod_info import PodInfo
 def schedule_group(
     cycle: Cycle, pods: Sequence[PodInfo], placed: int, group: Group, plugin: str
 ) -> dict[str, Decision]:
-    """By uid. `placed`: how many of the group have nodes. The columns stay as they are.
+    """Return a decision for each pod by UID, without changing the columns.
 
-    Pods that find no node are told why; with too few that do, the others are told so, and nothing
-    is preempted for any of them.
+    `placed` is the number of group members that already have nodes. If too few pods fit, all
+    decisions fail with that reason and nothing is preempted.
     """
     decisions: dict[str, Decision] = {}
     columns = cycle.columns

@@ -1,4 +1,4 @@
-"""Pods for which room is being made on a node: others of no higher priority leave it to them."""
+"""Nominated pods. Pods of equal or lower priority must leave room for them on their nodes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Nominations:
         return self._pods.get(node, {}).values()
 
     def before(self, pod: PodInfo) -> dict[str, list[PodInfo]]:
-        """By node, those that `pod` must leave room for."""
+        """Return the nominated pods that `pod` must leave room for, by node."""
         found = {}
         for node, pods in self._pods.items():
             kept = [p for p in pods.values() if p.priority >= pod.priority and p.uid != pod.uid]

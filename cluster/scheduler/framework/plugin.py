@@ -1,6 +1,6 @@
-"""The extension points of the decision: what a plugin can be asked, and what it answers.
+"""The extension points of the scheduling cycle, and their result types.
 
-A plugin is a class with a `name` that takes part in as many extension points as it inherits.
+A plugin is a class with a `name`. It takes part in each extension point that it inherits from.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MAX_SCORE = 100
 
 
 class Scope(Enum):
-    """What an answer about a node depends on, beside the pod; it is kept until that changes."""
+    """What a plugin's result depends on besides the pod. Results are cached until that changes."""
 
     NODE = "the node"
     PODS = "the node and the pods on it"
@@ -35,21 +35,25 @@ class Scope(Enum):
 
 
 class Plugin:
-    """`scope` of filter and score; `signature` must tell pods apart that get other answers."""
+    """Base class of plugins.
+
+    `scope` applies to filtering and scoring. `signature` must differ between pods that can get
+    different results.
+    """
 
     name: ClassVar[str]
     scope: ClassVar[Scope] = Scope.CLUSTER
     events: ClassVar[Events | None] = None
-    """Events that may let a rejected pod fit. `helps` is called for these only; None: for all."""
+    """The events for which `helps` is called, or None for all events."""
 
     def signature(self, pod: PodInfo) -> Hashable:
-        """Everything of the pod that answers depend on. Not asked of plugins of scope CLUSTER."""
+        """Return all pod fields that results depend on. Unused with scope CLUSTER."""
         return pod.uid
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Whether a pod that this plugin rejected may fit after the event (a queueing hint).
+        """Queueing hint: whether a pod that this plugin rejected may fit after the event.
 
-        The columns know of the event already.
+        The columns already reflect the event.
         """
         return True
 
@@ -57,18 +61,18 @@ class Plugin:
 class PreEnqueuePlugin(Plugin, ABC):
     @abstractmethod
     def pre_enqueue(self, pod: PodInfo) -> str | None:
-        """Why the pod must not be tried yet; None if it may be."""
+        """Return why the pod must not be queued yet, or None."""
 
 
 class QueueSortPlugin(Plugin, ABC):
     @abstractmethod
     def key(self, pod: PodInfo, since_s: float) -> Any:
-        """Pods with lower keys go first. `since_s`: when it was queued first."""
+        """Return a sort key; lower goes first. `since_s` is when the pod was first queued."""
 
 
 @dataclass(frozen=True)
 class Refused:
-    """No node will do, and removing pods from nodes would not help unless `resolvable`."""
+    """No node fits. Preemption cannot help unless `resolvable` is set."""
 
     reason: str
     resolvable: bool = False
@@ -76,7 +80,7 @@ class Refused:
 
 @dataclass(frozen=True)
 class Only:
-    """Nodes that come into question; the others are not even looked at."""
+    """The only candidate nodes. Other nodes are not evaluated."""
 
     nodes: frozenset[str]
 
@@ -88,7 +92,7 @@ class PreFilterPlugin(Plugin, ABC):
 
 @dataclass(frozen=True)
 class Rejection:
-    """Nodes that are ruled out for one reason. `resolvable`: fewer pods on the node could help."""
+    """Nodes that are excluded for one reason. `resolvable` means that preemption could help."""
 
     nodes: Mask
     reason: str
@@ -97,9 +101,9 @@ class Rejection:
 
 class FilterPlugin(Plugin, ABC):
     def filters(self, pod: PodInfo, columns: Columns) -> bool:
-        """False if the plugin rejects no node for such a pod (as upstream's Skip).
+        """Return False if the plugin rejects no node for this pod, like upstream's Skip.
 
-        Plugins of scope NODE and PODS must not look at the columns.
+        Plugins with scope NODE or PODS must not read the columns here.
         """
         return True
 
@@ -107,13 +111,13 @@ class FilterPlugin(Plugin, ABC):
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]: ...
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Where only the node counts: a node that the plugin lets through now."""
+        """Queueing hint: with scope NODE, retry only if the event's node now passes the filter."""
         if self.scope is not Scope.NODE:
             return True
         return event.is_("nodes", "add", "update") and self.fits(event, columns, pod)
 
     def fits(self, event: ClusterEvent, columns: Columns, pod: PodInfo) -> bool:
-        """Whether the filter lets the node through that the event is about."""
+        """Whether the event's node passes the filter."""
         row = columns.rows.get(event.obj["metadata"]["name"])
         if row is None:
             return False
@@ -124,13 +128,14 @@ class FilterPlugin(Plugin, ABC):
 class PostFilterPlugin(Plugin, ABC):
     @abstractmethod
     def post_filter(self, cycle: Cycle, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
-        """No node will do: what could be done about it."""
+        """Try to make an unschedulable pod schedulable, for example by preemption."""
 
 
 @dataclass(frozen=True)
 class Candidate:
-    """A node on which room can be made. `victims`: the most important one first. `violations` of
-    disruption budgets."""
+    """A node where preemption would work, its `victims` (most important first) and the number of
+    disruption budget `violations`.
+    """
 
     node: str
     victims: tuple[PodInfo, ...]
@@ -139,10 +144,10 @@ class Candidate:
 
 @dataclass(frozen=True)
 class Nomination:
-    """A node, and the pods that have to go from it first; or no node, and why.
+    """A node and the victims to evict from it, or no node and a message.
 
-    `keeps`: without a node here, an earlier nomination of the pod stands. `candidates`: all nodes
-    that would do; extenders may rule out some.
+    Without a node, `keeps` leaves the pod's earlier nomination in place. `candidates` holds all
+    suitable nodes, for extenders to filter.
     """
 
     node: str = ""
@@ -153,17 +158,17 @@ class Nomination:
 
 
 class ScorePlugin(Plugin, ABC):
-    """`normalizes`: raw scores are brought into 0..100 by looking at all feasible nodes."""
+    """A scoring plugin. With `normalizes`, raw scores are scaled to 0..100 over feasible nodes."""
 
     normalizes: ClassVar[bool] = False
 
     def scores(self, pod: PodInfo, columns: Columns) -> bool:
-        """False if every node gets 0 for such a pod. Otherwise as `FilterPlugin.filters`."""
+        """Return False if every node scores 0 for this pod. See `FilterPlugin.filters`."""
         return True
 
     @abstractmethod
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Only feasible nodes count; plugins of scope NODE and PODS must not look at them."""
+        """Score the nodes. Plugins with scope NODE or PODS must not read `feasible`."""
 
     def normalize(self, raw: Scores, feasible: Mask) -> Scores:
         return raw
@@ -171,7 +176,7 @@ class ScorePlugin(Plugin, ABC):
 
 @dataclass(frozen=True)
 class Group:
-    """`least`: how many of its pods must be on nodes before any of them is of use."""
+    """A pod group. `least` is the minimum number of its pods that must be scheduled together."""
 
     key: str
     least: int
@@ -180,11 +185,11 @@ class Group:
 class GroupPlugin(Plugin, ABC):
     @abstractmethod
     def group(self, pod: PodInfo) -> Group | None:
-        """Pods of one group are decided about together."""
+        """Return the pod's group, or None. A group's pods are scheduled together."""
 
 
 def normalized(raw: Scores, feasible: Mask, *, reverse: bool = False) -> Scores:
-    """Stretch to 0..100 by the highest feasible score (upstream's DefaultNormalizeScore)."""
+    """Scale scores to 0..100 by the highest feasible one, like DefaultNormalizeScore."""
     highest = int(raw.max(where=feasible, initial=0))
     if highest == 0:
         return np.full(len(raw), MAX_SCORE if reverse else 0, np.int64)

@@ -1,4 +1,4 @@
-"""A profile: the plugins that decide about the pods of one scheduler name."""
+"""A profile: the plugins that schedule the pods of one scheduler name."""
 
 from __future__ import annotations
 
@@ -41,13 +41,14 @@ POINTS: dict[str, type[Plugin]] = {
     "postBind": PostBindPlugin,
     "group": GroupPlugin,
 }
-"""Extension points by their names in KubeSchedulerConfiguration; preScore is part of score, and
-"group" is this project's own."""
+"""The extension points by their KubeSchedulerConfiguration names. preScore is part of score, and
+"group" is specific to raykube.
+"""
 
 
 @dataclass(frozen=True)
 class Profile:
-    """`points`: the plugins of each extension point, in order; `weights` of scores by name."""
+    """The ordered plugins of each extension point (`points`), and score `weights` by name."""
 
     name: str
     points: dict[str, tuple[Plugin, ...]]
@@ -55,7 +56,7 @@ class Profile:
 
     @classmethod
     def of(cls, name: str, plugins: Iterable[tuple[Plugin, int]]) -> Profile:
-        """Each plugin at every extension point that it has."""
+        """Build a profile that enables each plugin at all its extension points."""
         given = [*plugins]
         points = {
             point: tuple(plugin for plugin, _ in given if isinstance(plugin, kind))
@@ -88,7 +89,7 @@ class Profile:
 
     @cached_property
     def scores(self) -> Sequence[tuple[ScorePlugin, int]]:
-        """With their weights."""
+        """The score plugins with their weights."""
         found = self.at("score", ScorePlugin)  # type: ignore[type-abstract]
         return [(plugin, self.weights.get(plugin.name) or 1) for plugin in found]
 
@@ -118,5 +119,5 @@ class Profile:
 
     @cached_property
     def plugins(self) -> dict[str, Plugin]:
-        """By name."""
+        """All plugins by name."""
         return {plugin.name: plugin for found in self.points.values() for plugin in found}

@@ -1,1 +1,1 @@
-"""What a pod asks for, read once from its object. Pure values; nothing here knows of nodes."""
+"""A pod's scheduling requirements, parsed once into plain values. Nodes are not known here."""

@@ -1,4 +1,4 @@
-"""A pod as the scheduler sees it: everything that decides where it can run, parsed once."""
+"""The pod fields that determine where it can run, parsed once."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.scheduler.model.terms import Affinity
 
 @dataclass(frozen=True, eq=False)
 class PodInfo:
-    """`requests` with overhead; `scored` with defaults for containers that state none."""
+    """A parsed pod. `requests` includes overhead, and `scored` includes default requests."""
 
     pod: Object
     uid: str
@@ -30,7 +30,7 @@ class PodInfo:
     ports: tuple[Port, ...]
     affinity: Affinity
     claims: tuple[str, ...]
-    """Keys of the PersistentVolumeClaims that it uses."""
+    """The keys of the PersistentVolumeClaims that the pod uses."""
 
     @classmethod
     def of(cls, pod: Object) -> PodInfo:
@@ -64,21 +64,21 @@ class PodInfo:
 
     @property
     def nominated(self) -> str:
-        """The node that preemption made room on for it."""
+        """The pod's nominatedNodeName, or ""."""
         return (self.pod.get("status") or {}).get("nominatedNodeName") or ""
 
     @cached_property
     def wanted(self) -> tuple[tuple[str, int], ...]:
-        """`requests` as a value."""
+        """`requests` as a hashable value."""
         return tuple(sorted(self.requests.items()))
 
     @cached_property
     def kind(self) -> Hashable:
-        """What other pods' selectors see of it."""
+        """The fields that other pods' selectors match against."""
         return self.namespace, frozenset(self.labels.items()), self.terminating
 
     def counts_like(self, other: PodInfo) -> bool:
-        """Whether it takes the same of a node, so that nothing has to be accounted anew."""
+        """Whether both pods affect a node identically, so that accounting need not change."""
         return (
             self.kind == other.kind
             and self.requests == other.requests
@@ -91,7 +91,7 @@ class PodInfo:
 
 
 def _claims(metadata: Object, spec: Object) -> list[str]:
-    """Named ones, and those that are made for ephemeral volumes (POD-VOLUME)."""
+    """Return the keys of named claims and of ephemeral volumes' claims (POD-VOLUME)."""
     found = []
     for volume in spec.get("volumes") or ():
         if named := volume.get("persistentVolumeClaim"):

@@ -1,4 +1,4 @@
-"""How much of each resource a pod takes from a node. Pure."""
+"""Computes the resources that a pod requests from a node. Pure."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from cluster.machinery.pod_amounts import Amounts, add, larger, of_containers
 
 DEFAULT_CPU_MILLI = 100
 DEFAULT_MEMORY_BYTES = 200 * 1024 * 1024
-"""What containers without requests count for in scores (upstream's GetNonzeroRequests)."""
+"""The default requests used for scoring, like upstream's GetNonzeroRequests."""
 NON_ZERO = {"cpu": DEFAULT_CPU_MILLI, "memory": DEFAULT_MEMORY_BYTES}
 NONE: Amounts = {}
 
 
 def amount(name: str, text: str | int) -> int:
-    """cpu in milli-CPUs, everything else in its own unit (bytes, pieces)."""
+    """Parse a quantity: cpu in millicores, and other resources in bytes or units."""
     return quantity.milli(text) if name == "cpu" else quantity.value(text)
 
 
@@ -25,10 +25,10 @@ def amounts(texts: Mapping[str, str | int] | None) -> Amounts:
 
 
 def pod_requests(pod: Object, least: Amounts = NONE) -> Amounts:
-    """Containers together, or the init container that needs more; sidecars stay; overhead.
+    """Return a pod's effective requests, accounting for init containers, sidecars and overhead.
 
-    What is asked for the pod as a whole comes before what its containers ask for. `least` stands
-    in for requests that a container leaves out.
+    Pod-level requests take precedence over container requests. `least` provides defaults for
+    requests that a container omits.
     """
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     actual, refused = _of_containers(status), _is_refused(pod)
@@ -55,8 +55,9 @@ def _of_container(
 def _asked_or_actual(
     asked: Mapping[str, str] | None, actual: Amounts | None, refused: bool
 ) -> Amounts:
-    """While a pod is being resized, the larger of what it has and what it asks for counts; what
-    its node can never give it (`refused`) does not.
+    """Return the larger of the desired and actual requests during a resize.
+
+    An infeasible (`refused`) resize does not count.
     """
     if not actual:
         return amounts(asked)
@@ -70,7 +71,7 @@ def _of_containers(status: Object) -> dict[str, Amounts]:
 
 
 def _actual(status: Object) -> Amounts:
-    """What a pod or a container has, or is about to get."""
+    """Return the larger of a pod's or container's actual and allocated requests."""
     has = amounts((status.get("resources") or {}).get("requests"))
     return larger(has, amounts(status.get("allocatedResources")))
 

@@ -1,4 +1,4 @@
-"""Terms of pod (anti-)affinity: which pods are meant, and over which topology. Pure."""
+"""Parses pod affinity and anti-affinity terms. Pure."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from cluster.machinery.selectors import EVERYTHING, LabelSelector, Requirement
 
 Labels = Mapping[str, str]
 Namespaces = Mapping[str, Labels]
-"""The labels of every namespace, by its name."""
+"""The labels of every namespace, by name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pods:
-    """Which pods: by labels, in namespaces that are named or selected."""
+    """Selects pods by labels, in named or selected namespaces."""
 
     selector: LabelSelector
     namespaces: frozenset[str]
@@ -42,7 +42,7 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class Weighted:
-    """A preferred term; anti-affinity has a negative weight."""
+    """A preferred term. Anti-affinity has a negative weight."""
 
     term: Term
     weight: int
@@ -50,7 +50,7 @@ class Weighted:
 
 @dataclass(frozen=True, slots=True)
 class Affinity:
-    """Of one pod, both kinds."""
+    """A pod's affinity and anti-affinity terms."""
 
     required: tuple[Term, ...] = ()
     required_anti: tuple[Term, ...] = ()
@@ -83,7 +83,7 @@ def _preferred(pod: Object, given: Object, sign: int) -> Iterable[Weighted]:
 
 
 def term_of(pod: Object, term: Object) -> Term:
-    """Without namespaces and a namespace selector, the pod's own namespace is meant."""
+    """Parse a term. Without namespaces or a selector for them, the pod's own applies."""
     metadata = pod["metadata"]
     names = frozenset(term.get("namespaces") or ())
     chosen = term.get("namespaceSelector")
@@ -102,7 +102,7 @@ def term_of(pod: Object, term: Object) -> Term:
 def with_keys(
     selector: LabelSelector, labels: Labels, match: Sequence[str], mismatch: Sequence[str] = ()
 ) -> LabelSelector:
-    """Narrowed to pods that have (or do not have) the pod's own values of these labels."""
+    """Apply matchLabelKeys and mismatchLabelKeys, using the pod's own label values."""
     more = [Requirement(key, "in", (labels[key],)) for key in match if key in labels]
     more += [Requirement(key, "notin", (labels[key],)) for key in mismatch if key in labels]
     if selector.nothing or not more:

@@ -1,4 +1,1 @@
-"""The scheduling plugins, one per file, under upstream's names.
-
-Belongs here: filters and scores over columns, pure. Does not belong here: queueing, binding.
-"""
+"""The scheduling plugins, one per file, under upstream's names."""

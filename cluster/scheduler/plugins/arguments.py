@@ -1,4 +1,4 @@
-"""Plugins from their arguments in KubeSchedulerConfiguration. Pure; raises ValueError."""
+"""Builds plugins from their KubeSchedulerConfiguration arguments. Pure; raises ValueError."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _camel(name: str) -> str:
 
 
 def _shape(given: Arguments) -> tuple[tuple[int, int], ...]:
-    """Utilizations must rise within 0..100; scores are given in 0..10."""
+    """Parse a shape. Utilization must increase within 0..100, and scores are in 0..10."""
     points = [(int(p["utilization"]), int(p["score"])) for p in given.get("shape") or ()]
     if not points:
         raise ValueError("requestedToCapacityRatio: at least one point must be specified")
@@ -77,7 +77,7 @@ def node_resources_balanced(given: Arguments) -> NodeResourcesBalancedAllocation
 
 
 def pod_topology_spread(given: Arguments) -> PodTopologySpread:
-    """`defaultingType` List takes the constraints that are given (perhaps none)."""
+    """Build the plugin. `defaultingType: List` uses the given constraints, even if empty."""
     constraints = given.get("defaultConstraints") or []
     if given.get("defaultingType", "System") != "List":
         if constraints:
@@ -105,7 +105,7 @@ def volume_binding(given: Arguments) -> VolumeBinding:
 
 
 def dynamic_resources(given: Arguments) -> DynamicResources:
-    """Durations are texts such as 10s."""
+    """Build the plugin. Its timeouts are durations such as 10s."""
     found = {name: parse_duration(str(text)).seconds for name, text in given.items()
              if name in ("filterTimeout", "bindingTimeout")}  # fmt: skip
     if found.get("filterTimeout", 0) < 0:

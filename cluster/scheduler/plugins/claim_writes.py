@@ -1,4 +1,4 @@
-"""What is written of a pod's ResourceClaims before the pod is bound, and what is waited for."""
+"""Writes a pod's ResourceClaims before binding, and waits for their devices."""
 
 from __future__ import annotations
 
@@ -14,23 +14,22 @@ from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.plugins.device_claims import CLAIMS, FINALIZER, allocation, reserved
 
 BINDING_TIMEOUT_S = 600.0
-"""How long devices may take to be attached, as upstream's BindingTimeout."""
+"""The timeout for device binding, like upstream's BindingTimeout."""
 _LOOK_S = 0.5
 _TRIES = 10
 
 
 def is_waiting(claim: Object, told: Object) -> bool:
-    """Whether what the API tells of the claim is from before its allocation."""
+    """Whether the claim that the API reported predates our allocation."""
     metadata = told["metadata"]
     same = metadata.get("uid") == claim["metadata"].get("uid")
     return same and not metadata.get("deletionTimestamp") and not allocation(told)
 
 
 async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
-    """Write that the pod uses the claim. Others may do so at the same time: what is assumed of the
-    claim is forgotten as soon as one of them has written.
+    """Write the pod's reservation of a claim. Raises Unbindable or ApiError.
 
-    Raises Unbindable, ApiError.
+    Other pods may reserve it concurrently. The assumed claim is dropped after the first write.
     """
     catalog = handle.columns.catalog
     is_written = all(meta.key(claim) != key for claim in catalog.assumed(CLAIMS))
@@ -52,8 +51,11 @@ async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
 
 
 async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:
-    """The claim as it is now, with our allocation if it has none yet; and whether the API has it
-    so. None: it has other devices, or is gone."""
+    """Reload a claim and add our allocation if it has none.
+
+    Returns the claim and whether its allocation is already stored. The claim is None if it is gone
+    or has other devices.
+    """
     metadata = wanted["metadata"]
     told = await handle.client.find(CLAIMS, metadata["name"], metadata["namespace"])
     if told is None or told["metadata"]["uid"] != metadata["uid"]:
@@ -64,7 +66,7 @@ async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:
 
 
 async def _write(handle: Handle, claim: Object) -> None:
-    """Protected from deletion first, then allocated and reserved."""
+    """Add the finalizer, and then write the allocation and reservation."""
     metadata = claim["metadata"]
     if FINALIZER not in (metadata.get("finalizers") or ()):
         finalizers = [*(metadata.get("finalizers") or ()), FINALIZER]
@@ -76,7 +78,7 @@ async def _write(handle: Handle, claim: Object) -> None:
 async def create_for_extended_resources(
     handle: Handle, pod: PodInfo, claim: Object, mappings: Sequence[Object]
 ) -> None:
-    """Make the claim that only this scheduler knew of, and tell the kubelet of it."""
+    """Create the generated claim and record it in the pod's status for the kubelet."""
     await _delete(handle, _of_earlier_tries(handle, pod))
     metadata = {**claim["metadata"], "finalizers": [FINALIZER]}
     del metadata["name"], metadata["uid"]
@@ -92,7 +94,7 @@ async def create_for_extended_resources(
 
 
 def _of_earlier_tries(handle: Handle, pod: PodInfo) -> list[Object]:
-    """Claims for the pod's extended resources from when it could not be bound after all."""
+    """Return the pod's generated claims that are left over from failed binding attempts."""
     found = handle.columns.catalog.list(CLAIMS)
     return [
         claim
@@ -112,10 +114,9 @@ async def _delete(handle: Handle, claims: Iterable[Object]) -> None:
 
 
 async def until_ready(handle: Handle, key: str, timeout_s: float) -> None:
-    """Return once the claim's devices are attached, as far as their drivers tell of it. A claim
-    whose devices cannot be had is given back, so that others are looked for.
+    """Wait for the binding conditions of a claim's devices. Raises Unbindable or ApiError.
 
-    Raises Unbindable, ApiError.
+    If a device fails, the claim is deallocated so that other devices can be chosen.
     """
     clock = handle.seams.clock
     until_s = clock.now() + timeout_s
@@ -130,7 +131,7 @@ async def until_ready(handle: Handle, key: str, timeout_s: float) -> None:
 
 
 def binding(claim: Object) -> tuple[str, list[str]]:
-    """(why a device cannot be bound, the conditions that are still waited for)."""
+    """Return the reason why a device failed to bind, and the conditions still pending."""
     told = {
         claim_devices.identity(d): _true(d)
         for d in (claim.get("status") or {}).get("devices") or ()

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaims of a pod, and what is known of their volumes. Pure."""
+"""Looks up a pod's PersistentVolumeClaims and their volumes. Pure."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def is_bound(claim: Object) -> bool:
 
 
 def waits_for_consumer(claim: Object, catalog: Catalog) -> bool:
-    """A claim with a volume that a user chose is bound at once, whatever its class says."""
+    """Whether binding waits for a pod. A claim that names its volume binds immediately."""
     storage_class = catalog.get(CLASSES, class_of(claim)) or {}
     late = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
     return late and not claim["spec"].get("volumeName")
 
 
 def missing(pod: PodInfo, catalog: Catalog) -> str:
-    """Why the pod's claims cannot be used at all; "" if they can."""
+    """Return why the pod's claims cannot be used, or ""."""
     for key in pod.claims:
         name = key.partition("/")[2]
         claim = catalog.get(CLAIMS, key)
@@ -61,7 +61,7 @@ def _ephemeral(pod: PodInfo) -> set[str]:
 
 
 def claims_of(pod: PodInfo, catalog: Catalog) -> Iterable[Object]:
-    """Those that exist."""
+    """Yield those of the pod's claims that exist."""
     for key in pod.claims:
         claim = catalog.get(CLAIMS, key)
         if claim is not None:
@@ -69,7 +69,7 @@ def claims_of(pod: PodInfo, catalog: Catalog) -> Iterable[Object]:
 
 
 def reachable(view: View, volume: Object) -> Mask:
-    """Nodes that the volume's node affinity allows."""
+    """Return the nodes that the volume's node affinity allows."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required")
     if required is None:
         return view.all()

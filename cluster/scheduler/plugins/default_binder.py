@@ -1,4 +1,4 @@
-"""DefaultBinder: the pods/binding subresource."""
+"""DefaultBinder: binds pods through the pods/binding subresource."""
 
 from __future__ import annotations
 

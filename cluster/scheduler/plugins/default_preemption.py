@@ -1,4 +1,4 @@
-"""DefaultPreemption: pods of lower priority go where that makes room for the pod."""
+"""DefaultPreemption: evicts lower-priority pods to make room for a pod."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class DefaultPreemption(PostFilterPlugin):
         return Nomination(message=_message(diagnosis, len(rows), dry_run.reasons))
 
     def _offered(self, cycle: Cycle, diagnosis: Diagnosis) -> NDArray[np.intp]:
-        """Rows of nodes that could be made to fit, from a random one on."""
+        """Return the rows where preemption might help, starting at a random offset."""
         if diagnosis.resolvable is None or not diagnosis.resolvable.any():
             return np.zeros(0, np.intp)
         rows = np.flatnonzero(diagnosis.resolvable)
@@ -48,7 +48,7 @@ class DefaultPreemption(PostFilterPlugin):
     def _find(
         self, dry_run: DryRun, names: Sequence[str], rows: NDArray[np.intp]
     ) -> list[Candidate]:
-        """Until there are enough, and one of them violates no budget."""
+        """Collect candidates until there are enough and at least one violates no budget."""
         if not dry_run.anybody_lower(len(rows)):
             return []
         enough = max(len(rows) * self._least_percent // 100, self._least)

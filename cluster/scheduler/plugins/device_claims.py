@@ -1,4 +1,4 @@
-"""A pod's ResourceClaims: which they are, whether it may use them, and as they will be. Pure."""
+"""Looks up a pod's ResourceClaims and builds their allocated form. Pure."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ SLICES = "resourceslices.resource.k8s.io"
 MOST_USERS = 256
 FINALIZER = "resource.kubernetes.io/delete-protection"
 FindClass = Callable[[str], Mapping[str, Any] | None]
-"""A DeviceClass by its name."""
+"""Returns a DeviceClass by name."""
 
 
 def names(pod: PodInfo) -> Iterable[str]:
-    """Of the claims; "" for one that has not been made yet from its template."""
+    """Yield the pod's claim names, with "" for a claim not yet created from its template."""
     made = pod_claims.names(pod.pod)
     for entry in pod.spec.get("resourceClaims") or ():
-        if made.get(entry["name"]) != "":  # then its template says that no claim is needed
+        if made.get(entry["name"]) != "":  # An empty name means that no claim is needed.
             yield made.get(entry["name"], "")
 
 
 def claims_of(pod: PodInfo, catalog: Catalog) -> list[Object]:
-    """Those that exist."""
+    """Return those of the pod's claims that exist."""
     found = (catalog.get(CLAIMS, f"{pod.namespace}/{claim}") for claim in names(pod) if claim)
     return [claim for claim in found if claim is not None]
 
 
 def missing(pod: PodInfo, catalog: Catalog) -> str:
-    """Why the pod has to wait for a claim; "" if it has all of them."""
+    """Return why the pod must wait for a claim, or ""."""
     for claim in names(pod):
         if not claim:
             return f'pod "{pod.key}": ResourceClaim not created yet'
@@ -61,9 +61,10 @@ def may_use(pod: PodInfo, claim: Object) -> bool:
 
 
 def taken(catalog: Catalog, pod: PodInfo) -> Iterable[tuple[Identity, Amounts]]:
-    """Devices that are allocated to claims, each with the capacity that is the claim's alone;
-    without those given for administration, and those that the pod got for its extended resources
-    when it could not be bound after all."""
+    """Yield the allocated devices, each with the capacity that its claim consumes.
+
+    Admin access and the pod's own leftover generated claims are excluded.
+    """
     for claim in catalog.list(CLAIMS):
         if extended_resources.is_claim_of(pod, claim):
             continue
@@ -77,7 +78,7 @@ def taken(catalog: Catalog, pod: PodInfo) -> Iterable[tuple[Identity, Amounts]]:
 def allocated(
     claim: Object, number: int, picked: Sequence[Picked], node: str, find_class: FindClass
 ) -> Object:
-    """The claim with devices. `number`: which of the picked ones are its."""
+    """Return the claim with its allocation. `number` is its index in the search."""
     mine = [each for each in picked if each.claim == number]
     results = []
     for each in mine:
@@ -98,7 +99,7 @@ def allocated(
 
 
 def _terms(claim: Object, picked: Picked) -> Object:
-    """What decides later whether a pod may start with the device, and go on with it."""
+    """Return a device's binding conditions and the request's tolerations."""
     given = picked.device.given
     found = {part: given.get(part) for part in ("bindingConditions", "bindingFailureConditions")}
     asked = dict(_chosen(claim, {picked.request})).get(picked.request) or {}
@@ -107,7 +108,7 @@ def _terms(claim: Object, picked: Picked) -> Object:
 
 
 def _chosen(claim: Object, picked: set[str]) -> Iterable[tuple[str, Object]]:
-    """The names and terms of requests: of alternatives, only the one that was picked."""
+    """Yield the name and terms of each request, or of its chosen alternative."""
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
         if "exactly" in request:
             yield request["name"], request["exactly"]
@@ -117,7 +118,7 @@ def _chosen(claim: Object, picked: set[str]) -> Iterable[tuple[str, Object]]:
 
 
 def _configs(claim: Object, picked: set[str], find_class: FindClass) -> list[Object]:
-    """For drivers: those of the classes first, then those of the claim that concern a request."""
+    """Return the driver configs: those of the classes, then the claim's applicable ones."""
     chosen = dict(_chosen(claim, picked))
     by_class: dict[str, list[str]] = {}
     for name, terms in chosen.items():
@@ -135,7 +136,7 @@ def _configs(claim: Object, picked: set[str], find_class: FindClass) -> list[Obj
 
 
 def _share(claim: Object, number: int, picked: Picked) -> Object:
-    """`shareID` tells the users of a device apart; the claim's uid makes it unique."""
+    """Return a shared device's consumed capacity and a `shareID` from the claim's UID."""
     capacity = picked.device.capacity
     consumed = {
         name: quantity.format(amount, binary=str(capacity[name]["value"]).endswith("i"))
@@ -146,7 +147,7 @@ def _share(claim: Object, number: int, picked: Picked) -> Object:
 
 
 def _selector(picked: Sequence[Picked], node: str) -> Object | None:
-    """Where the devices can be used; None for everywhere."""
+    """Return a node selector for where the devices are available, or None for all nodes."""
     places = [each.device.place for each in picked]
     bound = any(each.device.given.get("bindsToNode") for each in picked)
     if bound or any(place.get("nodeName") for place in places):
@@ -163,7 +164,7 @@ def _selector(picked: Sequence[Picked], node: str) -> Object | None:
 
 
 def reserved(claim: Object, pod: PodInfo) -> Object:
-    """The claim with the pod among its users."""
+    """Return the claim with the pod added to `reservedFor`."""
     status = claim.get("status") or {}
     users = status.get("reservedFor") or []
     if any(user.get("uid") == pod.uid for user in users):

@@ -1,4 +1,4 @@
-"""Sums over topology domains (zones, hosts): nodes that have the same value of a label. Pure."""
+"""Sums over topology domains, the sets of nodes with the same value of a label. Pure."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from numpy.typing import NDArray
 from cluster.scheduler.columns import Numbers
 
 Domain = NDArray[np.int32]
-"""Per node the number of its domain; 0: it is in none."""
+"""Each node's domain ID, or 0 if it has none."""
 
 
 def per_domain(domain: Domain, counts: Numbers) -> Numbers:
-    """Sum of `counts` by number of domain. Entry 0, of nodes that are in none, is 0."""
+    """Sum `counts` by domain ID. Entry 0 is always 0."""
     nodes = np.flatnonzero(counts)
     sums = np.bincount(domain[nodes], weights=counts[nodes], minlength=_size(domain))
     result: Numbers = sums.astype(np.int64)
@@ -21,7 +21,7 @@ def per_domain(domain: Domain, counts: Numbers) -> Numbers:
 
 
 def present(domain: Domain, nodes: NDArray[np.bool_]) -> NDArray[np.bool_]:
-    """By number of domain, whether one of the nodes is in it."""
+    """Return, by domain ID, whether the domain contains one of the nodes."""
     result = np.zeros(_size(domain), np.bool_)
     result[domain[nodes]] = True
     result[0] = False
@@ -29,7 +29,7 @@ def present(domain: Domain, nodes: NDArray[np.bool_]) -> NDArray[np.bool_]:
 
 
 def spread_out(sums: Numbers, domain: Domain) -> Numbers:
-    """From something by domain back to the same by node."""
+    """Expand an array by domain to an array by node."""
     return sums[domain]
 
 

@@ -1,4 +1,4 @@
-"""DynamicResources: nodes whose devices satisfy the pod's ResourceClaims."""
+"""DynamicResources: selects nodes whose devices satisfy the pod's ResourceClaims."""
 
 from __future__ import annotations
 
@@ -41,15 +41,18 @@ from cluster.scheduler.plugins.node_selector import any_term
 
 NOT_HERE = "resourceclaim not available on the node"
 ALTERNATIVES_MAX = 8
-"""Of one request, as the API has it."""
+"""The API's limit of alternatives per request."""
 CANNOT = "cannot allocate all claims"
 Classes = tuple[tuple[str, str], ...]
 """(extended resource, DeviceClass)"""
 
 
 class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin, PreBindPlugin):
-    """Arguments: bindingTimeout. A search for devices ends after a number of steps, not after a
-    time (filterTimeout), so that the same pods get the same answer on every machine."""
+    """Arguments: bindingTimeout.
+
+    The device search is limited by steps instead of by filterTimeout, so that its result is the
+    same on every host.
+    """
 
     name = "DynamicResources"
     events = events(
@@ -66,7 +69,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         self._devices_of: tuple[Columns | None, int] = None, -1
         self._answers: dict[tuple[str, int], bool] = {}
         self._mappings: dict[str, list[Object]] = {}
-        """By uid of a pod that is about to be bound: which container gets which device."""
+        """By UID of a pod that is being bound: the mapping of its containers to devices."""
 
     def pre_filter(self, columns: Columns, pod: PodInfo) -> Refused | None:
         if not pod.spec.get("resourceClaims"):
@@ -100,8 +103,11 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
     def _without_devices(
         self, view: View, pod: PodInfo, waiting: Sequence[Object], elsewhere: Mask
     ) -> Rejection:
-        """All nodes if an expression fails for the devices of some: the claim or its class is
-        wrong, and a pod that runs would hide it."""
+        """Reject nodes without suitable devices.
+
+        A CEL error on any node rejects all nodes, because scheduling the pod would hide the
+        mistake.
+        """
         try:
             fine = [picked is not None for picked in self._search(view, pod, waiting)]
         except CelError as error:
@@ -111,9 +117,10 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
     def _search(
         self, view: View, pod: PodInfo, claims: Sequence[Object]
     ) -> list[list[Picked] | None]:
-        """Per node, the devices for these claims. Nodes with the same devices share the answer.
+        """Return each node's devices for these claims. Raises CelError.
 
-        Raises CelError."""
+        Nodes with the same devices share one search.
+        """
         catalog = view.columns.catalog
         published = self._published(view.columns)
         ledger = Ledger(taken(catalog, pod), published)
@@ -137,7 +144,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return any(map(_has_choice, _waiting(pod, columns.catalog)))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Nodes go first that have what the claims would rather have."""
+        """Prefer nodes that satisfy the claims' earlier alternatives."""
         found = np.zeros(len(view), np.int64)
         claims, rows = _waiting(pod, view.columns.catalog), np.flatnonzero(feasible)
         picked = self._search(
@@ -150,14 +157,14 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return normalized(raw, feasible)
 
     def _published(self, columns: Columns) -> list[Device]:
-        version = columns, columns.catalog.version(SLICES)  # each term counts anew
+        version = columns, columns.catalog.version(SLICES)  # Versions restart in each term.
         if version != self._devices_of:
             self._devices = devices(columns.catalog.list(SLICES))
             self._devices_of, self._answers = version, {}
         return self._devices
 
     def _selects(self, columns: Columns, asked: Object, device: Device) -> bool:
-        """By the class's selectors and the request's own. Raises CelError."""
+        """Whether the class's and the request's selectors match. Raises CelError."""
         of_class = columns.catalog.get(CLASSES, asked.get("deviceClassName") or "")
         if of_class is None:
             return False
@@ -174,7 +181,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return self._answers[key]
 
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Later pods see the devices taken."""
+        """Assume the allocation, so that later pods see the devices as taken."""
         if not self.filters(pod, columns):
             return
         catalog = columns.catalog
@@ -187,7 +194,8 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
             raise Unbindable(f"devices for {pod.key} are not available on {node} any more")
         for number, claim in enumerate([*waiting, *made]):
             given = allocated(claim, number, picked[0], node, lambda n: catalog.get(CLASSES, n))
-            # Its finalizer is written first: until the allocation follows, the devices are taken.
+            # The finalizer is written first, and the devices must stay taken until the allocation
+            # follows.
             stands = functools.partial(claim_writes.is_waiting, claim)
             catalog.assume(CLAIMS, reserved(given, pod), stands=stands)
         for claim in claims:
@@ -200,7 +208,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
             columns.catalog.restore(CLAIMS, meta.key(claim))
 
     def _assumed(self, columns: Columns, pod: PodInfo) -> list[Object]:
-        """The pod's claims as they are to be written."""
+        """Return the assumed versions of the pod's claims."""
         catalog = columns.catalog
         named = {meta.key(claim) for claim in claims_of(pod, catalog)}
         return [
@@ -227,7 +235,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
 
 
 def _waiting(pod: PodInfo, catalog: Catalog) -> list[Object]:
-    """Its claims that have no devices yet."""
+    """Return the pod's unallocated claims."""
     return [claim for claim in claims_of(pod, catalog) if not allocation(claim)]
 
 
@@ -240,7 +248,7 @@ def _requests(claim: Mapping[str, Any]) -> Sequence[Object]:
 
 
 def preference(claims: Sequence[Object], picked: Sequence[Picked]) -> int:
-    """The earlier an alternative stands in its request, the more it counts."""
+    """Score an allocation. Earlier alternatives in a request score higher."""
     taken = {(each.claim, each.request) for each in picked}
     return sum(
         ALTERNATIVES_MAX - place
@@ -252,7 +260,7 @@ def preference(claims: Sequence[Object], picked: Sequence[Picked]) -> int:
 
 
 def _lacking(view: View, pod: PodInfo) -> Iterable[Classes]:
-    """Per node, the extended resources that it does not have itself, with their DeviceClasses."""
+    """Yield, for each node, the extended resources that it lacks, with their DeviceClasses."""
     classes = extended_resources.of_classes(pod, view.columns.catalog)
     has = {name: view.allocatable(name) > 0 for name in classes}
     for number in range(len(view)):
@@ -260,7 +268,7 @@ def _lacking(view: View, pod: PodInfo) -> Iterable[Classes]:
 
 
 def _made_for(pod: PodInfo, classes: Classes) -> tuple[list[Object], list[Object]]:
-    """(the claim for these, if there are any; which container gets what of it)."""
+    """Return the generated claim for these resources, if any, and its container mappings."""
     requests, mappings = extended_resources.requests_and_mappings(pod.spec, dict(classes))
     return [extended_resources.claim(pod, requests)] if requests else [], mappings
 

@@ -1,7 +1,7 @@
-"""GangScheduling: the pods of a group get their nodes all at once, or none does.
+"""GangScheduling: schedules the pods of a group all at once or not at all.
 
-Not one of the default plugins: a profile enables it under multiPoint. Pods belong to a group by
-the labels that the coscheduling plugin of scheduler-plugins reads.
+It is not a default plugin; enable it under multiPoint. Groups are defined by the labels that the
+coscheduling plugin of scheduler-plugins reads.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ class GangScheduling(GroupPlugin):
     events = events(nodes="add update", pods="pending delete update")
 
     def group(self, pod: PodInfo) -> Group | None:
-        """A number that is none counts as 1."""
+        """Return the pod's group. An invalid minimum counts as 1."""
         name, least = pod.labels.get(NAME), pod.labels.get(LEAST, "1")
         if not name:
             return None
         return Group(f"{pod.namespace}/{name}", int(least) if least.isdecimal() else 1)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Another pod of the group came; or there is more room."""
+        """Queueing hint: retry when another pod of the group arrives or resources are freed."""
         if event.kind != "pending":
             return True
         mine, other = self.group(pod), self.group(event.pod)

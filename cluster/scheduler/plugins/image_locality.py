@@ -1,4 +1,4 @@
-"""ImageLocality: nodes that have the pod's images already rank higher."""
+"""ImageLocality: prefers nodes that already have the pod's images."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class ImageLocality(ScorePlugin):
         return any(image in columns.images for image in _images(pod))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """An image counts less the fewer nodes have it, so that not all pods go to those."""
+        """Score by image size. Rare images count less, so that pods do not pile onto few nodes."""
         total = np.zeros(len(view.columns), np.int64)
         images = [*_images(pod)]
         for image in images:
@@ -37,7 +37,7 @@ class ImageLocality(ScorePlugin):
 
 
 def _images(pod: PodInfo) -> Iterable[str]:
-    """With a tag: the name of an image without one means its latest."""
+    """Yield the pod's images, adding the tag `latest` where there is none."""
     spec = pod.spec
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         name = container.get("image") or ""

@@ -1,4 +1,4 @@
-"""InterPodAffinity: near some pods, away from others; both the pod's own terms and theirs."""
+"""InterPodAffinity: applies the affinity and anti-affinity terms of the pod and of other pods."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         return not self._ignore_existing_preferred and bool(owners.preferred or owners.required)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Sum of the weights of all terms that speak for the node's domains, less those against."""
+        """Sum the weights of the matching terms in each node's domains."""
         columns = view.columns
         total: Scores = np.zeros(len(columns), np.int64)
         for own in pod.affinity.preferred:
@@ -69,7 +69,7 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         return view.take(total)
 
     def normalize(self, raw: Scores, feasible: Mask) -> Scores:
-        """Lowest feasible becomes 0, highest 100; in floating point as upstream, cut off."""
+        """Scale feasible scores to 0..100, in floating point and truncated, as upstream."""
         low = int(raw.min(where=feasible, initial=np.iinfo(np.int64).max))
         span = int(raw.max(where=feasible, initial=np.iinfo(np.int64).min)) - low
         if span <= 0:
@@ -77,7 +77,7 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         return (MAX_SCORE * ((raw - low) / span)).astype(np.int64)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """A pod that is wanted nearby came; one in the way, or that objects, went."""
+        """Queueing hint: retry when a required pod is added or a conflicting pod is removed."""
         if event.is_("nodes", "add", "update"):
             return True
         if event.resource != "pods":
@@ -93,14 +93,14 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
 
 
 def _objections(columns: Columns, pod: PodInfo) -> list[Term]:
-    """Terms of pods that do not want this one near them."""
+    """Return the required anti-affinity terms of other pods that match this pod."""
     return [t for t in columns.owners.required_anti if columns.selector_counts.matches(t.pods, pod)]
 
 
 def _near(columns: Columns, pod: PodInfo) -> Mask:
-    """Nodes in whose domain, for every term, a pod is that matches all terms.
+    """Return the nodes whose domain, for each term, has a pod that matches all terms.
 
-    The first of a group of pods that are to be together goes anywhere that has the labels.
+    The first pod of a self-affine group may go to any node with the topology labels.
     """
     terms = pod.affinity.required
     counts = columns.count(Question(tuple(term.pods for term in terms)))
@@ -117,7 +117,7 @@ def _near(columns: Columns, pod: PodInfo) -> Mask:
 
 
 def _around(columns: Columns, terms: Iterable[Term]) -> Mask:
-    """Nodes in a domain of a pod that one of the terms matches."""
+    """Return the nodes in the same domain as a pod that matches one of the terms."""
     result = np.zeros(len(columns), np.bool_)
     for term in terms:
         result |= _over(columns, term, columns.count(Question((term.pods,)))) > 0
@@ -125,7 +125,7 @@ def _around(columns: Columns, terms: Iterable[Term]) -> Mask:
 
 
 def _kept_off(columns: Columns, terms: Iterable[Term]) -> Mask:
-    """Nodes in a domain of a pod that has one of these terms."""
+    """Return the nodes in the same domain as a pod that has one of these terms."""
     result = np.zeros(len(columns), np.bool_)
     for term in terms:
         column = columns.owners.required_anti[term]
@@ -134,7 +134,7 @@ def _kept_off(columns: Columns, terms: Iterable[Term]) -> Mask:
 
 
 def _owned(columns: Columns, owners: Mapping[Term, Column], pod: PodInfo) -> Scores:
-    """Per node, how many pods of its domains have a term that matches `pod`."""
+    """Count, for each node, the pods in its domains with a term that matches `pod`."""
     total: Scores = np.zeros(len(columns), np.int64)
     for term, column in owners.items():
         if columns.selector_counts.matches(term.pods, pod):
@@ -148,6 +148,6 @@ def _counts(columns: Columns, column: Column) -> Numbers:
 
 
 def _over(columns: Columns, term: Term, counts: Numbers) -> Numbers:
-    """From counts per node to those of the node's whole domain; 0 without the label."""
+    """Convert per-node counts to the totals of each node's domain, or 0 without the label."""
     domain = View(columns).values(term.topology_key)
     return spread_out(per_domain(domain, counts), domain)

@@ -29,7 +29,7 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 class NodeAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
-    """Arguments: addedAffinity, a NodeAffinity that holds for every pod of the profile."""
+    """Arguments: addedAffinity, a NodeAffinity that applies to every pod of the profile."""
 
     name = "NodeAffinity"
     events = events(nodes="add update")
@@ -44,7 +44,7 @@ class NodeAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return orjson.dumps((selector, affinity)) if selector or affinity else b""
 
     def pre_filter(self, columns: Columns, pod: PodInfo) -> Refused | Only | None:
-        """Pods that ask for nodes by name (those of DaemonSets) are tried on these only."""
+        """Restrict pods that select nodes by name, such as DaemonSet pods, to those nodes."""
         terms = (_affinity(pod).get(REQUIRED) or {}).get("nodeSelectorTerms") or ()
         chosen: set[str] = set()
         for term in terms:
@@ -85,7 +85,7 @@ class NodeAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
 
 
 def required_nodes(view: View, pod: PodInfo) -> Mask:
-    """Nodes that the pod's selector and required terms allow."""
+    """Return the nodes that the pod's nodeSelector and required terms allow."""
     fits = has_labels(view, pod.spec.get("nodeSelector"))
     required = _affinity(pod).get(REQUIRED)
     if required is not None:
@@ -98,7 +98,7 @@ def _affinity(pod: PodInfo) -> Object:
 
 
 def _names(term: Object) -> set[str] | None:
-    """Nodes that a term names; None if it does not name any."""
+    """Return the nodes that a term selects by name, or None if it names none."""
     found: set[str] | None = None
     for field in term.get("matchFields") or ():
         if field["key"] == "metadata.name" and field["operator"] == "In":

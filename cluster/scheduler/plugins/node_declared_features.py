@@ -1,4 +1,4 @@
-"""NodeDeclaredFeatures: pods that need a new feature of kubelets run where it is declared."""
+"""NodeDeclaredFeatures: selects nodes that declare the kubelet features that a pod needs."""
 
 from __future__ import annotations
 

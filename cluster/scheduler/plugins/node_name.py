@@ -1,4 +1,4 @@
-"""NodeName: a pod that already names its node fits there only."""
+"""NodeName: restricts a pod with `spec.nodeName` to that node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""NodePorts: no two pods of a node may have the same host port on the same address."""
+"""NodePorts: prevents two pods on a node from using the same host port and address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""NodeResourcesBalancedAllocation: the resources of a node should be used up evenly."""
+"""NodeResourcesBalancedAllocation: prefers nodes whose resources would be evenly used."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster.scheduler.plugins.node_resources_scores import is_scalar
 
 
 class NodeResourcesBalancedAllocation(ScorePlugin):
-    """Arguments: resources, a list of names (cpu and memory unless given)."""
+    """Arguments: resources, a list of names. The default is cpu and memory."""
 
     name = "NodeResourcesBalancedAllocation"
     scope = Scope.PODS
@@ -26,11 +26,11 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
         return tuple(pod.requests.get(name, 0) for name in self._resources)
 
     def scores(self, pod: PodInfo, columns: Columns) -> bool:
-        """Pods that ask for nothing unbalance nothing."""
+        """Skip pods that request none of the resources."""
         return any(pod.requests.get(name) for name in self._resources)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """100 less the standard deviation of the used shares."""
+        """Score 100 minus the standard deviation of the used fractions."""
         shares, present = [], []
         for name in self._resources:
             if is_scalar(name) and not pod.requests.get(name):
@@ -45,7 +45,7 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
 def _deviation(
     shares: Sequence[NDArray[np.float64]], present: Sequence[Mask]
 ) -> NDArray[np.float64]:
-    """Of the resources that a node has; of two it is half their difference."""
+    """Return the standard deviation over a node's resources: half the difference for two."""
     if len(shares) == 2:
         both = present[0] & present[1]
         return np.where(both, np.abs(shares[0] - shares[1]) / 2, 0.0)

@@ -1,4 +1,4 @@
-"""NodeResourcesFit: everything requested must be free; how full a node would be ranks it."""
+"""NodeResourcesFit: filters nodes by free resources and scores them by utilization."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
             capacity = view.allocatable(name)
             lacking = number > capacity - view.requested(name)
             if lacking.any() and "/" in name and device_class(name, view.columns.catalog):
-                lacking &= capacity > 0  # The others may have it as devices: DynamicResources.
+                lacking &= capacity > 0  # Other nodes may provide it through DRA.
             if lacking.any():
                 impossible = lacking & (number > capacity)
                 reason = f"Insufficient {name}"
@@ -57,8 +57,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         return allocation_score(view, pod, self._strategy)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Pods that went or shrank; nodes that could hold the pod and did not have as much; a
-        class for an extended resource."""
+        """Queueing hint: retry when resources are freed, a node grows or a DeviceClass appears."""
         if event.is_("pods", "delete", "update"):
             return True
         if event.resource == CLASSES:

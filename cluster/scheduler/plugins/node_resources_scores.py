@@ -1,4 +1,4 @@
-"""How full a node would be, as a score: the strategies of NodeResourcesFit. Pure."""
+"""The scoring strategies of NodeResourcesFit. Pure."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ NATIVE = frozenset(["cpu", "memory", "ephemeral-storage", "pods"])
 
 
 def is_scalar(name: str) -> bool:
-    """Extended resources and huge pages: they count only for pods that ask for them."""
+    """Whether a resource is extended or huge pages, which count only for pods that request it."""
     return name not in NATIVE
 
 
 @dataclass(frozen=True)
 class LeastAllocated:
-    """Emptier nodes rank higher."""
+    """Prefers nodes with lower utilization."""
 
     weights: Mapping[str, int] = field(default_factory=lambda: CPU_AND_MEMORY)
 
     def of(self, used: Numbers, capacity: Numbers) -> tuple[Scores, Mask]:
-        """Score per node, and whether the resource counts there."""
+        """Return each node's score for one resource, and whether the node has that resource."""
         share = (capacity - used) * MAX_SCORE // np.maximum(capacity, 1)
         return np.where(used <= capacity, share, 0), capacity > 0
 
@@ -37,7 +37,7 @@ class LeastAllocated:
 
 @dataclass(frozen=True)
 class MostAllocated(LeastAllocated):
-    """Fuller nodes rank higher: pods are packed onto few nodes."""
+    """Prefers nodes with higher utilization, which packs pods onto fewer nodes."""
 
     def of(self, used: Numbers, capacity: Numbers) -> tuple[Scores, Mask]:
         share = np.minimum(used, capacity) * MAX_SCORE // np.maximum(capacity, 1)
@@ -46,7 +46,7 @@ class MostAllocated(LeastAllocated):
 
 @dataclass(frozen=True)
 class RequestedToCapacityRatio(LeastAllocated):
-    """`shape`: (utilization in percent, score 0..100), rising; between them straight lines."""
+    """Interpolates linearly in `shape`, a rising list of (utilization %, score 0..100)."""
 
     shape: Sequence[tuple[int, int]] = ((0, 0), (100, 100))
 
@@ -57,11 +57,11 @@ class RequestedToCapacityRatio(LeastAllocated):
         return score, score > 0
 
     def mean(self, total: Scores, weight: Scores) -> Scores:
-        """Halves are rounded up, as upstream's math.Round does for what is not negative."""
+        """Return the weighted mean, rounding halves up like upstream's math.Round."""
         return np.where(weight > 0, (2 * total + weight) // np.maximum(2 * weight, 1), 0)
 
     def _line(self, share: Numbers) -> Scores:
-        """Whole numbers throughout; Go rounds towards zero where a line falls."""
+        """Interpolate in integers, truncating towards zero as Go does."""
         result = np.full(len(share), self.shape[-1][1], np.int64)
         for (x0, y0), (x1, y1) in zip(self.shape[-2::-1], self.shape[:0:-1], strict=True):
             rise = (y1 - y0) * (share - x0)
@@ -71,7 +71,7 @@ class RequestedToCapacityRatio(LeastAllocated):
 
 
 def allocation_score(view: View, pod: PodInfo, strategy: LeastAllocated) -> Scores:
-    """Weighted mean over the strategy's resources, as if the pod were there already."""
+    """Return the weighted mean over the strategy's resources, with the pod placed."""
     total: Scores = np.zeros(len(view), np.int64)
     weights: Scores = np.zeros(len(view), np.int64)
     for name, weight in strategy.weights.items():

@@ -1,4 +1,4 @@
-"""Node selector terms over columns: what node affinity, volumes and devices say of nodes."""
+"""Evaluates node selector terms over columns, for node affinity, volumes and devices."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.scheduler.columns import Mask, View
 
 
 def any_term(view: View, terms: Iterable[Object]) -> Mask:
-    """Terms are alternatives; none at all matches no node."""
+    """Return the nodes that match any term. An empty list matches no node."""
     result = view.none()
     for term in terms:
         result |= term_holds(view, term)
@@ -17,7 +17,7 @@ def any_term(view: View, terms: Iterable[Object]) -> Mask:
 
 
 def term_holds(view: View, term: Object) -> Mask:
-    """All expressions must hold; an empty term matches no node."""
+    """Return the nodes that match all expressions of a term. An empty term matches none."""
     expressions = term.get("matchExpressions") or ()
     fields = term.get("matchFields") or ()
     if not expressions and not fields:
@@ -53,7 +53,7 @@ def expression_holds(view: View, expression: Object) -> Mask:
 
 
 def _compared(present: Sequence[str], operator: str, values: Sequence[str]) -> list[str]:
-    """Gt and Lt hold for labels that are integers; anything else matches nothing."""
+    """Return the label values that satisfy Gt or Lt. Only integers can match."""
     if operator not in ("Gt", "Lt") or len(values) != 1 or not _is_int(values[0]):
         return []
     bound = int(values[0])
@@ -66,7 +66,7 @@ def _is_int(text: str) -> bool:
 
 
 def _field_holds(view: View, field: Object) -> Mask:
-    """metadata.name is the only field there is."""
+    """Evaluate a field requirement. The only supported field is metadata.name."""
     if field["key"] != "metadata.name":
         return view.none()
     chosen = view.named(field.get("values") or ())

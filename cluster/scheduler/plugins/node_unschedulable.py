@@ -1,4 +1,4 @@
-"""NodeUnschedulable: cordoned nodes take only pods that tolerate the matching taint."""
+"""NodeUnschedulable: excludes cordoned nodes unless the pod tolerates their taint."""
 
 from __future__ import annotations
 

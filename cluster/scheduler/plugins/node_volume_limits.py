@@ -1,4 +1,4 @@
-"""NodeVolumeLimits: how many volumes of a CSI driver can be attached to a node."""
+"""NodeVolumeLimits: enforces each CSI driver's limit of attached volumes per node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CSI_NODES = "csinodes.storage.k8s.io"
 REASON = "node(s) exceed max volume count"
 UNLIMITED = np.iinfo(np.int64).max
 Attached = set[tuple[str, str]]
-"""(driver, what identifies the volume)"""
+"""(driver, volume identifier)"""
 
 
 class NodeVolumeLimits(FilterPlugin):
@@ -40,7 +40,8 @@ class NodeVolumeLimits(FilterPlugin):
         full = np.zeros(len(columns), np.bool_)
         for driver, count in Counter(driver for driver, _ in wanted).items():
             limits = self._limit(columns, driver)
-            # Nodes with few claims cannot be over the limit: only the others are counted exactly.
+            # A node with few claims cannot exceed the limit, so only the others are counted
+            # exactly.
             doubtful = columns.claim_count.array[: len(columns)] + count > limits
             for row in np.flatnonzero(doubtful):
                 attached = _attached(columns, columns.names[row]) | wanted
@@ -72,7 +73,7 @@ def _attached(columns: Columns, node: str) -> Attached:
 
 
 def _volumes(pod: PodInfo, catalog: Catalog) -> Attached:
-    """Those that a CSI driver attaches, also those that it has yet to make."""
+    """Return the pod's CSI volumes, including those that are not provisioned yet."""
     found: Attached = set()
     for key in pod.claims:
         claim = catalog.get(CLAIMS, key)

@@ -1,4 +1,4 @@
-"""PodTopologySpread: pods of a kind are spread evenly over zones, hosts or other domains."""
+"""PodTopologySpread: spreads matching pods evenly over zones, hosts or other domains."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ REASON = "node(s) didn't match pod topology spread constraints"
 
 
 class PodTopologySpread(FilterPlugin, ScorePlugin):
-    """Arguments: defaultConstraints (the system's unless given)."""
+    """Arguments: defaultConstraints. Without them, the system defaults apply."""
 
     name = "PodTopologySpread"
     events = events(nodes="add update delete", pods="add update delete")
@@ -68,7 +68,7 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
         return bool(self._constraints(columns, pod, SOFT))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Matching pods in the node's domains: fewer are better; -1 for nodes that do not count."""
+        """Score by the matching pods in each node's domains (fewer is better), or -1 if ignored."""
         columns = view.columns
         constraints = self._constraints(columns, pod, SOFT)
         whole = bool(pod.spec.get("topologySpreadConstraints")) or not self._system
@@ -79,7 +79,7 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
         return np.where(labelled, np.floor(total + 0.5), -1).astype(np.int64)[view.rows]
 
     def normalize(self, raw: Scores, feasible: Mask) -> Scores:
-        """The emptiest domains get 100."""
+        """Scale the scores so that the emptiest domains get 100."""
         counted = feasible & (raw >= 0)
         if not counted.any():
             return np.zeros(len(raw), np.int64)
@@ -89,7 +89,7 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
         return np.where(raw >= 0, MAX_SCORE * (high + low - raw) // high, 0)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """A pod that counts came or went; a node with all labels came, changed or went."""
+        """Queueing hint: retry when a matching pod or a node with all topology labels changes."""
         own = pod.spec.get("topologySpreadConstraints") or self._defaults
         if event.resource == "nodes":
             labels = event.obj["metadata"].get("labels") or {}
@@ -104,7 +104,7 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
 
 
 def _labelled(columns: Columns, constraints: Iterable[Constraint]) -> Mask:
-    """Nodes that have the labels of all constraints: no others count."""
+    """Return the nodes that have the topology labels of all constraints."""
     result = np.ones(len(columns), np.bool_)
     for constraint in constraints:
         result &= View(columns).has_label(constraint.key)
@@ -112,7 +112,7 @@ def _labelled(columns: Columns, constraints: Iterable[Constraint]) -> Mask:
 
 
 def _included(columns: Columns, pod: PodInfo, constraint: Constraint) -> Mask:
-    """Nodes that count by nodeAffinityPolicy and nodeTaintsPolicy."""
+    """Return the nodes that nodeAffinityPolicy and nodeTaintsPolicy include."""
     view = View(columns)
     result = required_nodes(view, pod) if constraint.honors_affinity else view.all()
     if constraint.honors_taints:
@@ -123,7 +123,7 @@ def _included(columns: Columns, pod: PodInfo, constraint: Constraint) -> Mask:
 
 
 def _skewed(columns: Columns, pod: PodInfo, constraint: Constraint, eligible: Mask) -> Mask:
-    """Nodes in whose domain one more pod would be too many over the emptiest domain."""
+    """Return the nodes whose domain would exceed maxSkew with one more pod."""
     domain = View(columns).values(constraint.key)
     counted = eligible & _included(columns, pod, constraint)
     counts = np.where(counted, columns.count(constraint.question), 0)
@@ -138,8 +138,7 @@ def _skewed(columns: Columns, pod: PodInfo, constraint: Constraint, eligible: Ma
 def _soft(
     columns: Columns, pod: PodInfo, constraint: Constraint, candidates: Mask, labelled: Mask
 ) -> Any:
-    """One constraint's part of every node's score: matching pods, weighed by how many domains
-    there are to choose from."""
+    """Return one constraint's score: the matching pods, weighted by the number of domains."""
     domain = View(columns).values(constraint.key)
     counts = columns.count(constraint.question)
     if constraint.key == HOSTNAME:

@@ -1,4 +1,4 @@
-"""PrioritySort: higher priority first, then who waits longer."""
+"""PrioritySort: orders pods by priority and then by time in the queue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Profiles from a KubeSchedulerConfiguration. Pure; raises ValueError with the field's path."""
+"""Builds profiles from a KubeSchedulerConfiguration. Pure; a ValueError names the field."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def default_profile(name: str = DEFAULT_NAME) -> Profile:
 
 
 def settings_of(given: Given | None, registry: Registry) -> Settings:
-    """Of a decoded configuration; None is the default one."""
+    """Parse a decoded configuration. None gives the default configuration."""
     given = given or {"apiVersion": API_VERSION, "kind": KIND}
     if (given.get("apiVersion"), given.get("kind")) != (API_VERSION, KIND):
         raise ValueError(f"a scheduler's configuration must be a {KIND} of {API_VERSION}")
@@ -82,7 +82,7 @@ def settings_of(given: Given | None, registry: Registry) -> Settings:
 
 
 def profile_of(given: Given, registry: Registry) -> Profile:
-    """The default plugins, less those disabled, and those enabled, per extension point."""
+    """Build a profile from the default plugins and the enabled and disabled ones."""
     name = given.get("schedulerName") or DEFAULT_NAME
     arguments = {each["name"]: each.get("args") or {} for each in given.get("pluginConfig") or ()}
     plugins = given.get("plugins") or {}
@@ -101,7 +101,7 @@ def profile_of(given: Given, registry: Registry) -> Profile:
 
 
 def _chosen(before: Sequence[tuple[str, int]], given: Given) -> list[tuple[str, int]]:
-    """Enabled plugins come after what is left of the others, or replace it where it stands."""
+    """Apply a plugin set. An enabled plugin keeps its position if present, or is appended."""
     disabled = {each["name"] for each in given.get("disabled") or ()}
     kept = {} if "*" in disabled else {n: w for n, w in before if n not in disabled}
     for each in given.get("enabled") or ():

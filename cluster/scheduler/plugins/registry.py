@@ -1,4 +1,4 @@
-"""Every plugin by its name: upstream's, and those that users add."""
+"""The registry of built-in and user plugins, by name."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from cluster.scheduler.plugins.volume_restrictions import VolumeRestrictions
 from cluster.scheduler.plugins.volume_zone import VolumeZone
 
 Factory = Callable[[Mapping[str, Any]], Plugin]
-"""From the plugin's arguments (pluginConfig) to the plugin. Raises ValueError."""
+"""Creates a plugin from its pluginConfig arguments. Raises ValueError."""
 
 DEFAULTS: tuple[tuple[str, int], ...] = (
     ("SchedulingGates", 0),
@@ -48,7 +48,7 @@ DEFAULTS: tuple[tuple[str, int], ...] = (
     ("DefaultBinder", 0),
     ("NodeDeclaredFeatures", 0),
 )
-"""The default profile: upstream's plugins in upstream's order, with their weights."""
+"""The default profile: upstream's plugins, order and weights."""
 
 
 def _plain(kind: Callable[[], Plugin]) -> Factory:
@@ -86,20 +86,20 @@ class Registry:
         }
 
     def add(self, name: str, factory: Factory) -> None:
-        """Raises ValueError for a name that is taken."""
+        """Register a plugin. Raises ValueError if the name is taken."""
         if name in self._factories:
             raise ValueError(f'a plugin named "{name}" is registered already')
         self._factories[name] = factory
 
     def load(self, paths: Iterable[str]) -> None:
-        """Add plugins by "module:Class"; a class takes its arguments as one mapping, if any."""
+        """Register plugins by "module:Class". A class receives any arguments as one mapping."""
         for path in paths:
             module, _, name = path.partition(":")
             kind = getattr(importlib.import_module(module), name)
             self.add(kind.name, functools.partial(_from_class, kind))
 
     def make(self, name: str, given: Mapping[str, Any]) -> Plugin:
-        """Raises ValueError for unknown names and wrong arguments."""
+        """Create a plugin. Raises ValueError for an unknown name or invalid arguments."""
         if name not in self._factories:
             raise ValueError(f'plugin "{name}" does not exist')
         return self._factories[name](given)

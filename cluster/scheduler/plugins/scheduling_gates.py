@@ -1,4 +1,4 @@
-"""SchedulingGates: a pod is not queued until all its gates have been taken away."""
+"""SchedulingGates: keeps a pod out of the queue until all its gates are removed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TaintToleration: NoSchedule and NoExecute taints rule out, PreferNoSchedule ones rank."""
+"""TaintToleration: filters by NoSchedule and NoExecute taints, and scores by PreferNoSchedule."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class TaintToleration(FilterPlugin, ScorePlugin):
         return orjson.dumps(pod.spec.get("tolerations") or ())
 
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]:
-        """Each node counts for the first of its taints that is not tolerated."""
+        """Reject each node for its first untolerated taint."""
         tolerations = pod.spec.get("tolerations") or ()
         wrong = [first_untolerated(tolerations, list_) for list_ in view.columns.taint_lists]
         for taint in dict.fromkeys(taint for taint in wrong if taint):
@@ -42,7 +42,7 @@ class TaintToleration(FilterPlugin, ScorePlugin):
             yield Rejection(view.of_taints(per_list), reason, resolvable=False)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Untolerated PreferNoSchedule taints: the fewer, the better."""
+        """Count the untolerated PreferNoSchedule taints. Fewer is better."""
         tolerations = [
             toleration
             for toleration in pod.spec.get("tolerations") or ()

@@ -1,4 +1,4 @@
-"""Whether a pod's tolerations cover a taint. Pure."""
+"""Matches a pod's tolerations against taints. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def tolerated(tolerations: Iterable[Object], taint: Taint) -> bool:
 
 
 def _covers(toleration: Object, taint: Taint) -> bool:
-    """An empty key with Exists covers every taint; an empty effect covers every effect."""
+    """Whether a toleration matches. An empty key or effect matches every key or effect."""
     key, value, effect = taint
     if toleration.get("effect") and toleration["effect"] != effect:
         return False

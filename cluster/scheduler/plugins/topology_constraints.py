@@ -1,4 +1,4 @@
-"""A pod's topology spread constraints, parsed: its own, or the defaults for its owner's pods."""
+"""Parses a pod's topology spread constraints, or the default constraints for its owner."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Constraint:
 def constraints_of(
     pod: PodInfo, when: str, given: Iterable[Object], selector: LabelSelector | None = None
 ) -> list[Constraint]:
-    """Those with that `whenUnsatisfiable`; `selector` stands in for that of defaults."""
+    """Parse the constraints with this `whenUnsatisfiable`. Defaults use `selector`."""
     return [_constraint(pod, c, selector) for c in given if c["whenUnsatisfiable"] == when]
 
 
@@ -62,7 +62,7 @@ OWNERS = {
 
 
 def default_selector(pod: PodInfo, catalog: Catalog) -> LabelSelector | None:
-    """All that the pod's Services and its controller select by; None if there is neither."""
+    """Combine the selectors of the pod's Services and controller, or return None if none."""
     requirements: list[Requirement] = []
     for service in catalog.in_namespace("services", pod.namespace):
         chosen = selectors.from_labels(service["spec"].get("selector"))

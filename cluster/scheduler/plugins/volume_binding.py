@@ -1,7 +1,7 @@
-"""VolumeBinding: nodes that can reach the pod's volumes, and volumes for claims that waited.
+"""VolumeBinding: selects nodes that can reach the pod's volumes, and binds delayed claims.
 
-The claims are bound by the volume controller: here a volume is reserved for the claim, or the
-claim is told for which node a volume is to be made, and the pod waits until that is done.
+This plugin pre-binds a volume to the claim, or marks the claim with the selected node. The volume
+controller completes the binding, and the pod waits for it.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
             yield Rejection(choice.full & ~choice.unbound, NOT_ENOUGH_SPACE, resolvable=False)
 
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Later pods see the volumes taken."""
+        """Assume the bindings, so that later pods see the volumes as taken."""
         waiting = [c for c in claims_of(pod, columns.catalog) if not is_bound(c)]
         if not waiting:
             return
@@ -113,7 +113,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         return not all(map(is_bound, claims_of(pod, columns.catalog)))
 
     async def pre_bind(self, handle: Handle, pod: PodInfo, node: str) -> None:
-        """Write what was assumed, then wait until all claims are bound."""
+        """Write the assumed bindings, then wait until all claims are bound."""
         catalog = handle.columns.catalog
         claims = [*claims_of(pod, catalog)]
         mine = {claim["metadata"]["uid"] for claim in claims}
@@ -133,8 +133,11 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         await self._wait(handle, pod, asked)
 
     async def _wait(self, handle: Handle, pod: PodInfo, asked: set[str]) -> None:
-        """`asked`: claims whose provisioner makes a volume for the chosen node. It takes the mark
-        off where it cannot."""
+        """Wait for the claims to be bound.
+
+        `asked` holds the claims being provisioned. A provisioner that fails removes the selected
+        node.
+        """
         catalog, clock = handle.columns.catalog, handle.seams.clock
         end_s = clock.now() + self._bind_timeout_s
         while True:

@@ -1,4 +1,4 @@
-"""Which volumes a pod's unbound claims would get on each node. Pure."""
+"""Matches a pod's unbound claims to volumes on each node. Pure."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ CAPACITIES, DRIVERS = "csistoragecapacities.storage.k8s.io", "csidrivers.storage
 
 @dataclass
 class Choice:
-    """By claim, per node the index into `volumes` of the one it gets, -1: it is to be made.
+    """For each claim and node, the index of its volume in `volumes`, or -1 to provision one.
 
-    `unbound`: nodes where a claim finds no volume and none can be made; `full`: none of this size.
+    `unbound` marks nodes where a claim can be neither matched nor provisioned, and `full` marks
+    nodes without enough storage capacity.
     """
 
     unbound: Mask
@@ -40,7 +41,7 @@ class Choice:
 
 
 def choose(view: View, claims: Sequence[Object]) -> Choice:
-    """Smaller claims choose first, the smallest volume that fits, as upstream."""
+    """Give each claim the smallest volume that fits, smallest claim first, as upstream."""
     catalog = view.columns.catalog
     choice = Choice(view.none(), view.none())
     choice.volumes = sorted(catalog.list(VOLUMES), key=lambda v: (size_of(v), meta.name(v)))
@@ -77,7 +78,7 @@ def _match(view: View, claim: Object, choice: Choice) -> NDArray[np.int64]:
 
 
 def _provision(view: View, claim: Object, nodes: Mask, choice: Choice) -> None:
-    """Whether a volume can be made on these nodes, where the claim finds none."""
+    """Check whether a volume can be provisioned on the nodes where the claim has no match."""
     if not nodes.any():
         return
     catalog = view.columns.catalog

@@ -1,4 +1,4 @@
-"""VolumeRestrictions: disks that only one pod may have, and claims for a single pod."""
+"""VolumeRestrictions: enforces exclusive disks and ReadWriteOncePod claims."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class VolumeRestrictions(FilterPlugin):
             yield Rejection(view.all(), SINGLE)
 
     def _in_use(self, columns: Columns, pod: PodInfo) -> bool:
-        """Wherever the other pod is: only one in the whole cluster may use the claim."""
+        """Whether another pod on any node uses one of the pod's ReadWriteOncePod claims."""
         for claim in claims_of(pod, columns.catalog):
             key = f"{pod.namespace}/{claim['metadata']['name']}"
             single = "ReadWriteOncePod" in (claim["spec"].get("accessModes") or ())
@@ -56,7 +56,7 @@ class VolumeRestrictions(FilterPlugin):
 
 
 Disk = tuple[str, tuple[Any, ...], bool]
-"""(kind, what names it, whether it is only read)"""
+"""(kind, identifier, read-only)"""
 
 
 def _disks(pods: Iterable[PodInfo]) -> list[Disk]:
@@ -65,7 +65,7 @@ def _disks(pods: Iterable[PodInfo]) -> list[Disk]:
 
 
 def _disk(volume: Object) -> Disk | None:
-    """A disk that cannot be shared, or only by readers."""
+    """Identify a disk that is exclusive, or that can be shared only read-only."""
     if disk := volume.get("gcePersistentDisk"):
         return "gce", (disk["pdName"],), bool(disk.get("readOnly"))
     if disk := volume.get("awsElasticBlockStore"):

@@ -1,4 +1,4 @@
-"""VolumeZone: a volume that carries a zone or region is used by nodes of that zone only."""
+"""VolumeZone: restricts a volume with zone or region labels to nodes in that zone."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class VolumeZone(FilterPlugin):
         return any(True for _ in _required(pod, columns))
 
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]:
-        """Nodes without any label of zones are where there are no zones: they will do."""
+        """Reject nodes in other zones. Nodes without any zone labels always pass."""
         zoned, wrong = view.none(), view.none()
         for key in KEYS:
             zoned |= view.has_label(key)
@@ -40,14 +40,14 @@ class VolumeZone(FilterPlugin):
 
 
 def _in_zone(view: View, key: str, values: set[str]) -> Mask:
-    """Old and new names of a label stand for one another."""
+    """Match a zone label, treating its deprecated and stable names as equivalent."""
     result = view.label_in(key, values)
     other = ZONES.get(key) or TRANSLATED[key]
     return result | (~view.has_label(key) & view.label_in(other, values))
 
 
 def _required(pod: PodInfo, columns: Columns) -> Iterable[tuple[str, set[str]]]:
-    """Labels of the pod's volumes that name zones; several zones are joined by "__"."""
+    """Yield the zone labels of the pod's volumes. Multiple zones are separated by "__"."""
     for claim in claims_of(pod, columns.catalog):
         volume = columns.catalog.get(VOLUMES, claim["spec"].get("volumeName") or "")
         labels = (volume or {"metadata": {}})["metadata"].get("labels") or {}

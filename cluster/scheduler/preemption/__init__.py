@@ -1,1 +1,1 @@
-"""Room for a pod of higher priority: which pods would have to go, and from which node. Pure."""
+"""Preemption: chooses a node and the victims to evict for a higher-priority pod. Pure."""

@@ -1,4 +1,4 @@
-"""PodDisruptionBudgets: which evictions would violate one. Pure."""
+"""Determines which evictions would violate a PodDisruptionBudget. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Budgets:
         ]
 
     def split(self, pods: Sequence[PodInfo]) -> tuple[list[PodInfo], list[PodInfo]]:
-        """(those whose eviction would violate a budget if all before them went, too, the rest)."""
+        """Split pods into those that would violate a budget if evicted in order, and the rest."""
         if not self._budgets:
             return [], [*pods]
         left = [int(status.get("disruptionsAllowed") or 0) for *_, status in self._budgets]
@@ -32,7 +32,7 @@ class Budgets:
         return violating, fine
 
     def _of(self, pod: PodInfo) -> Iterable[int]:
-        """Budgets that the pod's eviction takes from; of those that know of it already, none."""
+        """Yield the budgets that evicting the pod draws on, except those that already count it."""
         for number, (namespace, selector, status) in enumerate(self._budgets):
             if namespace != pod.namespace or not pod.labels or selector.empty:
                 continue

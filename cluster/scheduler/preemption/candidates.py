@@ -1,6 +1,6 @@
-"""Nodes on which room can be made: what would have to go from each, and which is the best. Pure.
+"""Selects the victims on each candidate node, and picks the best candidate. Pure.
 
-As upstream's SelectVictimsOnNode and pickOneNode, but for many nodes at once.
+This follows upstream's SelectVictimsOnNode and pickOneNode, vectorized over many nodes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from cluster.scheduler.preemption.trial import Alone, Together, Trial
 
 
 class DryRun:
-    """What would happen if pods of lower priority than `pod` went. `reasons` why nodes are none."""
+    """Simulates evicting pods of lower priority than `pod`. `reasons` explains failed nodes."""
 
     def __init__(self, cycle: Cycle, pod: PodInfo, budgets: Budgets) -> None:
         self._cycle, self._pod, self._budgets = cycle, pod, budgets
@@ -30,7 +30,7 @@ class DryRun:
         self.reasons: Counter[str] = Counter()
 
     def run(self, nodes: Sequence[str]) -> list[Candidate]:
-        """Together, unless what is on one node matters for another."""
+        """Find candidates, evaluating the nodes together unless a filter spans nodes."""
         lower = {node: self._lower(node) for node in nodes}
         chosen = [node for node, pods in lower.items() if pods]
         if len(nodes) > len(chosen):
@@ -44,7 +44,7 @@ class DryRun:
         return found
 
     def anybody_lower(self, node_count: int) -> bool:
-        """Mostly all pods are of one priority: then none of the nodes has to be looked at."""
+        """Whether any pod has a lower priority. If not, no node needs to be examined."""
         present = self._cycle.columns.priorities.items()
         if any(count > 0 and priority < self._pod.priority for priority, count in present):
             return True
@@ -53,7 +53,7 @@ class DryRun:
         return False
 
     def _lower(self, node: str) -> list[PodInfo]:
-        """Pods that may be preempted, the most important first."""
+        """Return a node's preemptible pods, most important first."""
         pods = self._cycle.columns.pods_on(node)
         found = [pod for pod in pods if pod.priority < self._pod.priority]
         return sorted(found, key=importance)
@@ -77,7 +77,7 @@ class DryRun:
         return passing(trial.view, self._pod, self._filters)
 
     def _explain(self, view: View, left: Mask) -> None:
-        """Why these nodes would not do even without the pods of lower priority."""
+        """Record why these nodes would not fit even without their lower-priority pods."""
         for plugin in self._filters if left.any() else ():
             rejected = view.none()
             for rejection in plugin.filter(view, self._pod):
@@ -90,10 +90,10 @@ class DryRun:
     def _reprieve(
         self, trial: Trial, lower: Mapping[int, list[PodInfo]]
     ) -> Iterable[tuple[int, tuple[list[PodInfo], list[PodInfo]]]]:
-        """Put back as many pods as the node can hold beside the new one, first those whose
-        eviction would violate a budget, the most important first.
+        """Put back as many pods as fit next to the new pod.
 
-        By place: the pods that have to go, and those of all whose eviction violates a budget.
+        Pods whose eviction would violate a budget are put back first, and then by importance.
+        Yields, by position, the victims and all pods whose eviction would violate a budget.
         """
         split = {place: self._budgets.split(pods) for place, pods in lower.items()}
         order = {place: [*violating, *fine] for place, (violating, fine) in split.items()}
@@ -114,18 +114,21 @@ class DryRun:
 
 
 def importance(pod: PodInfo) -> tuple[int, str]:
-    """Lower is more important: higher priority, then running for longer."""
+    """Return a sort key, most important first: higher priority, then earlier start."""
     return -pod.priority, start_time(pod)
 
 
 def start_time(pod: PodInfo) -> str:
-    """RFC 3339 of UTC, so that text compares as time does; a pod not started yet is newest."""
+    """Return the start time in RFC 3339, which sorts as text. Unstarted pods sort last."""
     return (pod.pod.get("status") or {}).get("startTime") or "9999"
 
 
 def pick(candidates: Iterable[Candidate]) -> Candidate:
-    """Fewest violated budgets; lowest priority of the highest victim; lowest sum of priorities;
-    fewest victims; the victims of highest priority that started last."""
+    """Pick the best candidate.
+
+    The criteria are, in order: fewest budget violations, lowest priority of the highest victim,
+    lowest sum of priorities, fewest victims, and latest start of the highest-priority victims.
+    """
     return min(candidates, key=_cost)
 
 

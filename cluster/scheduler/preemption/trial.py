@@ -1,4 +1,4 @@
-"""Nodes on which pods are taken away and put back to see whether another pod would fit. Pure."""
+"""Trials that remove and restore pods on nodes to test whether another pod would fit. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.scheduler.columns import Columns, Hypothetical, View
 from cluster.scheduler.model.pod_info import PodInfo
 
 Changes = Iterable[tuple[int, PodInfo]]
-"""(place of the node among those of the trial, pod)"""
+"""(position of the node in the trial, pod)"""
 
 
 class Trial(Protocol):
@@ -23,12 +23,12 @@ class Trial(Protocol):
     def put(self, changes: Changes) -> None: ...
 
     def end(self) -> None:
-        """Everything is as it was."""
+        """Restore the original state."""
         ...
 
 
 class Together:
-    """Many nodes at once: right where what is on one of them does not matter for another."""
+    """A trial on many nodes at once, valid only if nodes do not affect each other."""
 
     def __init__(self, columns: Columns, nodes: Sequence[str]) -> None:
         rows = np.array([columns.rows[node] for node in nodes], np.intp)
@@ -41,11 +41,11 @@ class Together:
         self._hypothetical.account(changes, 1)
 
     def end(self) -> None:
-        """Nothing was touched."""
+        """Do nothing, because the columns were not changed."""
 
 
 class Alone:
-    """One node; the columns themselves change meanwhile, so that every plugin sees it."""
+    """A trial on one node. It changes the columns themselves, so every plugin sees it."""
 
     def __init__(self, columns: Columns, node: str) -> None:
         self._columns, self._node = columns, node

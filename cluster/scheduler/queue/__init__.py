@@ -1,1 +1,1 @@
-"""Pods that wait for a node, and what makes it worth while to try one again."""
+"""The scheduling queue, and the hints that decide when to retry a pod."""

@@ -1,4 +1,4 @@
-"""The rules of the queue that follow from the profiles: order, gates and queueing hints. Pure."""
+"""Derives the queue's order, gates and queueing hints from the profiles. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.scheduler.queue.queue import Rules
 
 
 def rules(columns: Columns, profiles: Mapping[str, Profile]) -> Rules:
-    """`profiles` by scheduler name; they agree on the order."""
+    """Build the rules from profiles by scheduler name. All profiles share one queue order."""
     some = next(iter(profiles.values()))
     by_name = {name: plugin for p in profiles.values() for name, plugin in p.plugins.items()}
 
@@ -21,7 +21,7 @@ def rules(columns: Columns, profiles: Mapping[str, Profile]) -> Rules:
         return frozenset(plugin.name for plugin in plugins if plugin.pre_enqueue(pod))
 
     def hears(names: frozenset[str], event: ClusterEvent) -> bool:
-        """A pod that no plugin rejected (but an extender) is retried after every event."""
+        """Whether these plugins subscribe to the event. Extenders subscribe to all events."""
         found = [by_name[name] for name in names if name in by_name]
         what = (event.resource, event.kind)
         return len(found) < max(1, len(names)) or any(

@@ -1,4 +1,4 @@
-"""Keys in an order, of which the first can be taken."""
+"""A priority queue of keys that supports removal."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _SPARE = 64
 
 
 class Ordered:
-    """What is taken out in between stays in the heap, and is skipped there."""
+    """A heap with lazy deletion: removed entries stay in it and are skipped."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[Any, int, str]] = []
@@ -24,7 +24,7 @@ class Ordered:
         return key in self._current
 
     def put(self, key: str, order: Any) -> None:
-        """Anew if it is there already."""
+        """Add a key, or change its position if it is present."""
         if len(self._heap) > 2 * len(self._current) + _SPARE:
             self._heap = [each for each in self._heap if self._current.get(each[2]) == each[1]]
             heapq.heapify(self._heap)

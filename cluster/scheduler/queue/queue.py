@@ -1,4 +1,4 @@
-"""Pods that wait for a node: ready to be tried, backing off, or waiting for a change."""
+"""The queue of unscheduled pods, each of which is active, backing off or parked."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.scheduler.queue.ordered import Ordered
 
 @dataclass
 class Waiting:
-    """One pod; `attempts` are those that failed since it was created."""
+    """A queued pod. `attempts` counts its failed attempts."""
 
     pod: PodInfo
     since_s: float
@@ -27,7 +27,7 @@ class Waiting:
     failed_s: float = 0.0
     rejected_by: frozenset[str] = frozenset()
     seen: int = 0
-    """How many events had come when it was last taken from the queue."""
+    """The event count when the pod was last popped."""
 
     @property
     def key(self) -> str:
@@ -36,10 +36,11 @@ class Waiting:
 
 @dataclass(frozen=True)
 class Rules:
-    """What the profiles say about waiting pods.
+    """The profiles' queueing rules.
 
-    `sort_key`: lower goes first. `gates`: plugins that do not let the pod be tried yet. `hears`,
-    `helps`: whether any of these plugins cares for such events, and for this one.
+    `sort_key` orders pods, lowest first. `gates` returns the plugins that block a pod. `hears` says
+    whether any of the given plugins subscribes to an event, and `helps` whether the event may help
+    the pod.
     """
 
     sort_key: Callable[[PodInfo, float], Any]
@@ -50,7 +51,7 @@ class Rules:
 
 @dataclass
 class _Parked:
-    """Keys by the plugins that rejected the pods."""
+    """The keys of parked pods, grouped by the plugins that rejected them."""
 
     groups: dict[frozenset[str], dict[str, None]] = field(default_factory=dict)
 
@@ -71,15 +72,16 @@ class _Parked:
 
 
 class SchedulingQueue:
-    """A pod that no node could take is parked until a plugin that rejected it sees a change that
-    helps, or for `flush_s` at most. A change that comes while the pod is tried counts as well.
+    """The scheduling queue.
 
-    Then it backs off, but only while others are to be tried: without them it is taken early.
+    An unschedulable pod is parked until a plugin that rejected it sees a helpful event, or for at
+    most `flush_s`. Events that arrive during its attempt also count. It then backs off, but is
+    popped early if no other pod is active.
     """
 
     flush_s = 300.0
     remembered = 1000
-    """Events that are looked at again when a pod is parked; of older ones any might help."""
+    """How many events are kept for replay when a pod is parked. Older ones are assumed to help."""
 
     def __init__(
         self, clock: Clock, rules: Rules, first_backoff_s: float = 1.0, max_backoff_s: float = 10.0
@@ -106,7 +108,7 @@ class SchedulingQueue:
         return [waiting.pod for waiting in self._pods.values()]
 
     def add(self, pod: PodInfo) -> None:
-        """A new pod, or one that changed in a way that may let it be scheduled."""
+        """Add a new pod, or one whose change may make it schedulable."""
         known = self._pods.get(pod.key)
         if known is not None and known.pod.uid == pod.uid:
             same = known.pod.priority == pod.priority
@@ -121,13 +123,13 @@ class SchedulingQueue:
         self._try(waiting)
 
     def refresh(self, pod: PodInfo) -> None:
-        """The pod changed, but not so that it is worth while to try it."""
+        """Update a pod without triggering another attempt."""
         known = self._pods.get(pod.key)
         if known is not None and known.pod.uid == pod.uid:
             known.pod = pod
 
     def remove(self, key: str) -> None:
-        """It was bound or deleted."""
+        """Remove a pod that was bound or deleted."""
         pod = self._pods.pop(key, None)
         if pod is not None:
             self._parked.discard(pod)
@@ -135,12 +137,12 @@ class SchedulingQueue:
         self._end_back_off(key)
 
     def finish(self, pod: Waiting) -> None:
-        """As `remove`, but not of another pod that has the name by now."""
+        """Like `remove`, unless another pod has taken the name."""
         if self._pods.get(pod.key) is pod:
             self.remove(pod.key)
 
     async def pop(self) -> Waiting:
-        """The next pod to try; it stays known until `remove`, `park` or `retry`."""
+        """Wait for the next pod. It stays tracked until `remove`, `park` or `retry`."""
         while True:
             if (pod := self.pop_now() or self._pop_early()) is not None:
                 return pod
@@ -151,7 +153,7 @@ class SchedulingQueue:
         return self._given(self._active.take_first())
 
     def _pop_early(self) -> Waiting | None:
-        """A change may help it, and nobody else waits: its back-off would help nobody."""
+        """Pop a pod before its back-off expires, because no other pod is waiting."""
         key = self._early.take_first()
         if key is not None:
             self._end_back_off(key)
@@ -165,7 +167,7 @@ class SchedulingQueue:
         return pod
 
     def take(self, key: str) -> Waiting | None:
-        """This pod, if it waits for anything but the end of a try; as `pop` otherwise."""
+        """Pop a specific pod, or return None if it is unknown or already being attempted."""
         pod = self._pods.get(key)
         if pod is None:
             return None
@@ -176,7 +178,7 @@ class SchedulingQueue:
         return self._given(key)
 
     def park(self, pod: Waiting, rejected_by: Iterable[str]) -> None:
-        """No node fits: wait for a change, unless one came in the meantime."""
+        """Park an unschedulable pod, unless a helpful event arrived during its attempt."""
         if self._pods.get(pod.key) is not pod:
             return
         self._failed(pod)
@@ -194,16 +196,16 @@ class SchedulingQueue:
         return any(self._helps(pod, event) for event in recent)
 
     def retry(self, pod: Waiting, *, soon: bool = False) -> None:
-        """It failed for a reason of the moment: try again after its back-off.
+        """Retry a pod after its back-off, following a transient error.
 
-        `soon`: or once no other pod is to be tried.
+        With `soon`, it is also retried as soon as no other pod is active.
         """
         if self._pods.get(pod.key) is pod:
             self._failed(pod)
             self._back_off(pod, may_be_early=soon)
 
     def happened(self, event: ClusterEvent) -> None:
-        """Parked pods that it may help are tried again after their back-off."""
+        """Requeue, after their back-off, the parked pods that an event may help."""
         self._events.append(event)
         self._event_count += 1
         for rejected_by, keys in [*self._parked.groups.items()]:
@@ -218,7 +220,7 @@ class SchedulingQueue:
         return self._rules.hears(by, event) and self._rules.helps(pod.pod, by, event)
 
     def flush(self) -> None:
-        """Try again what has been parked for too long, whatever the reason."""
+        """Requeue the pods that have been parked for longer than `flush_s`."""
         oldest_s = self._clock.now() - self.flush_s
         for key in self._parked.listed():
             if self._pods[key].failed_s <= oldest_s:
@@ -233,7 +235,7 @@ class SchedulingQueue:
         self._try(pod)
 
     def _try(self, pod: Waiting) -> None:
-        """Now, or when its back-off is over; unless a gate is closed."""
+        """Activate a pod after its back-off, or park it if it is gated."""
         if closed := self._rules.gates(pod.pod):
             pod.rejected_by = closed
             self._parked.add(pod)

@@ -1,4 +1,4 @@
-"""Streams of a SPDY connection for coroutines, over anything that carries bytes both ways."""
+"""An asyncio interface to the streams of a SPDY connection over any byte channel."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.streaming.spdy.session import Event, Session
 
 
 class Stream:
-    """Read, write, `finish` when nothing more is sent. Reading may end while writing goes on."""
+    """A SPDY stream. Its two directions close independently; `finish` closes the outgoing one."""
 
     def __init__(self, owner: Connection, stream_id: int, headers: Mapping[str, str]) -> None:
         self.stream_id, self.headers = stream_id, headers
@@ -23,22 +23,22 @@ class Stream:
         self._incoming = Incoming(self._space.clear, self._space.set)
 
     async def read(self) -> bytes:
-        """What has come, b"" at the end of the stream or of the connection."""
+        """Return received data, or b"" when the stream or the connection has closed."""
         data = await self._incoming.read()
         if data:
             await self._owner.consumed(self.stream_id, len(data))
         return data
 
     async def write(self, data: bytes) -> None:
-        """Waits while the connection is full. Raises ConnectionError if it is gone."""
+        """Write data, waiting while the connection is full. Raises ConnectionError."""
         await self._owner.send(self.stream_id, data)
 
     async def finish(self) -> None:
-        """Nothing more is sent."""
+        """Close the outgoing direction."""
         await self._owner.finish(self.stream_id)
 
     async def reset(self) -> None:
-        """Ends both directions."""
+        """Close both directions."""
         self._end()
         await self._owner.reset(self.stream_id)
 
@@ -48,10 +48,11 @@ class Stream:
 
 
 class Connection:
-    """`on_stream` is called for each stream that the other side opens. `run` does the reading.
+    """A SPDY connection. `run` reads frames and calls `on_stream` for each stream the peer
+    opens.
 
-    While a stream is full nothing is read: senders that know no flow control have to be stopped
-    by TCP, and with them the other streams of the same connection.
+    Reading pauses while any stream's buffer is full. Senders without flow control can only be
+    slowed by TCP, which also pauses the connection's other streams.
     """
 
     def __init__(
@@ -61,7 +62,7 @@ class Connection:
         self._streams: dict[int, Stream] = {}
 
     async def run(self) -> None:
-        """Until the connection ends. Raises SpdyError for a broken one, ConnectionError."""
+        """Read frames until the connection closes. Raises SpdyError or ConnectionError."""
         try:
             while data := await self._channel.read():
                 await self._receive(data)
@@ -81,7 +82,7 @@ class Connection:
         await self._flush(urgent=True)
 
     def _handle(self, event: Event) -> Stream | None:
-        """The stream that got data, which may be full now."""
+        """Handle an event. Return the stream that received data, because it may now be full."""
         if isinstance(event, states.Opened):
             stream = Stream(self, event.stream_id, event.headers)
             self._streams[event.stream_id] = stream

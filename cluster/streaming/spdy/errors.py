@@ -1,7 +1,7 @@
-"""What can be wrong with a SPDY connection."""
+"""SPDY protocol errors."""
 
 from __future__ import annotations
 
 
 class SpdyError(Exception):
-    """The other side broke the protocol or a limit: the connection ends."""
+    """The peer violated the protocol or a limit, so the connection must be closed."""

@@ -1,4 +1,4 @@
-"""Frames of SPDY/3.1 to bytes and back. Header blocks stay packed: they need the connection."""
+"""Encodes and decodes SPDY/3.1 frames. Header blocks stay compressed, as they need state."""
 
 from __future__ import annotations
 
@@ -15,33 +15,33 @@ SYN_STREAM, SYN_REPLY, RST_STREAM, SETTINGS, PING, GOAWAY, HEADERS, WINDOW_UPDAT
 FIN = 1
 PROTOCOL_ERROR, INVALID_STREAM, REFUSED_STREAM, CANCEL = 1, 2, 3, 5
 CONTROL_SIZE_BYTES_MAX = 16 * 1024
-"""Larger control frames have no use here."""
+"""The size limit of control frames. Kubernetes clients never send larger ones."""
 DATA_SIZE_BYTES_MAX = (1 << 24) - 1
 _HEAD = struct.Struct("!II")
 _CONTROL = 0x80000000
 _ID = 0x7FFFFFFF
 _LEAST = {SYN_STREAM: 10, SYN_REPLY: 4, RST_STREAM: 8, PING: 4, GOAWAY: 8, HEADERS: 4,
           WINDOW_UPDATE: 8}  # fmt: skip
-"""Payload bytes that a frame must have at least."""
+"""The minimum payload size of each frame type."""
 
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """`type` is one of the constants above, or unknown to us."""
+    """A control frame. `type` is one of the constants above or an unknown value."""
 
     type: int
     flags: int
     payload: bytes
 
     def number(self, at: int = 0) -> int:
-        """The 32 bits at an offset of the payload, without the reserved first bit."""
+        """Read 32 bits at an offset in the payload, without the reserved first bit."""
         found: int = struct.unpack_from("!I", self.payload, at)[0]
         return found & _ID
 
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """A piece of a data frame; `last` ends the stream. A long frame comes in several."""
+    """Part of a data frame, as long frames are split. `last` closes the stream."""
 
     stream_id: int
     data: bytes
@@ -52,7 +52,7 @@ Frame = Control | Data
 
 
 class FrameReader:
-    """Takes bytes in any cut. Control frames are held until whole, data is passed on at once."""
+    """An incremental frame parser. It buffers control frames and passes data on immediately."""
 
     def __init__(self) -> None:
         self._held = bytearray()
@@ -61,7 +61,7 @@ class FrameReader:
         self._last = False
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """Raises SpdyError for what is no SPDY/3 or too large."""
+        """Yield the frames in `data`. Raises SpdyError if one is not SPDY/3 or is too large."""
         self._held += data
         while True:
             frame = self._rest_of_data() if self._left else self._next()

@@ -1,4 +1,4 @@
-"""Header blocks: names and values with lengths, compressed with a dictionary both sides know."""
+"""SPDY header blocks: length-prefixed names and values, compressed with a preset dictionary."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from cluster.streaming.spdy.errors import SpdyError
 
 BLOCK_SIZE_BYTES_MAX = 64 * 1024
-"""Of one block after decompression: a few KiB on the wire could become gigabytes."""
+"""The size limit of a decompressed block. A few KiB could otherwise expand to gigabytes."""
 _COUNT = struct.Struct("!I")
 
 
@@ -25,7 +25,7 @@ user-agent vary via warning www-authenticate method get status
 
 
 def _words() -> bytes:
-    """The dictionary of section 2.6.10.1: words with their lengths, then bare text."""
+    """Build the dictionary of section 2.6.10.1: length-prefixed words, then plain text."""
     sized = WORDS.split()
     pairs = ["200 OK", "version", "HTTP/1.1", "url", "public", "set-cookie", "keep-alive", "origin"]
     text = (
@@ -45,13 +45,13 @@ DICTIONARY = _words()
 
 
 class Compressor:
-    """One for each direction of a connection: each block is compressed with those before it."""
+    """Compresses one direction of a connection. Each block depends on the preceding ones."""
 
     def __init__(self) -> None:
         self._zlib = zlib.compressobj(zdict=DICTIONARY)
 
     def pack(self, headers: Mapping[str, str]) -> bytes:
-        """Names are sent in lower case, as SPDY wants them."""
+        """Compress headers. SPDY requires lower-case names."""
         parts = [_COUNT.pack(len(headers))]
         for name, value in headers.items():
             for text in (name.lower().encode(), value.encode()):
@@ -64,7 +64,7 @@ class Decompressor:
         self._zlib = zlib.decompressobj(zdict=DICTIONARY)
 
     def unpack(self, block: bytes) -> dict[str, str]:
-        """Raises SpdyError for what is malformed or too large: the connection cannot go on."""
+        """Decompress headers. Raises SpdyError, which is fatal, if malformed or too large."""
         try:
             data = self._zlib.decompress(block, BLOCK_SIZE_BYTES_MAX)
         except zlib.error as error:
@@ -88,12 +88,12 @@ def _parse(data: bytes) -> dict[str, str]:
 
 def _number(data: bytes, at: int) -> tuple[int, int]:
     if at + 4 > len(data):
-        raise SpdyError("a header block ends too soon")
+        raise SpdyError("truncated header block")
     return _COUNT.unpack_from(data, at)[0], at + 4
 
 
 def _text(data: bytes, at: int) -> tuple[str, int]:
     size, at = _number(data, at)
     if at + size > len(data):
-        raise SpdyError("a header block ends too soon")
+        raise SpdyError("truncated header block")
     return data[at : at + size].decode("utf-8", "replace"), at + size

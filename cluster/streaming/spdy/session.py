@@ -1,8 +1,8 @@
-"""The state of one SPDY connection: which streams there are, and what each frame means (pure).
+"""The state machine of a SPDY connection and its streams. Pure.
 
-Flow control is one-sided. We send WINDOW_UPDATE for what was consumed, so that a sender that
-counts goes on. We do not hold back what we send: Kubernetes clients (spdystream) never send
-WINDOW_UPDATE, and would wait for ever after the first 64 KiB. Slow readers are TCP's matter.
+Flow control is one-sided. We send WINDOW_UPDATE for consumed data, so that a sender with flow
+control can continue. We do not limit what we send, because Kubernetes clients (spdystream) never
+send WINDOW_UPDATE and a stream would stall after 64 KiB. TCP provides backpressure instead.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ STREAMS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """The other side has opened a stream; it is answered already."""
+    """The peer opened a stream, and the reply has been queued."""
 
     stream_id: int
     headers: Mapping[str, str]
@@ -35,21 +35,21 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Finished:
-    """Nothing more comes on the stream; it may still be written to."""
+    """The peer closed its direction of the stream. Writing is still possible."""
 
     stream_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """The stream is over in both directions."""
+    """The stream is closed in both directions."""
 
     stream_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """GOAWAY: no more streams are taken; those that are open go on."""
+    """The peer sent GOAWAY. It accepts no new streams, but open streams continue."""
 
 
 Event = Opened | Received | Finished | Reset | Left
@@ -63,12 +63,12 @@ class _Stream:
 
 
 class Session:
-    """Feed it what arrives, handle the events, send what `output` gives."""
+    """Pass received bytes to `receive`, handle the events, and send the result of `output`."""
 
     def __init__(
         self, *, client: bool = False, streams_max: int = STREAMS_MAX, acknowledge: bool = True
     ) -> None:
-        """`acknowledge`: tell a sender that counts what was consumed (False: it does not)."""
+        """With `acknowledge`, the session sends WINDOW_UPDATE for consumed data."""
         self._acknowledges = acknowledge
         self._own = 1 if client else 0
         self._next_id = 1 if client else 2
@@ -82,7 +82,7 @@ class Session:
         self._pings = 1 if client else 2
 
     def output(self) -> bytes:
-        """Bytes to be sent since the last call."""
+        """Return the bytes queued for sending since the last call."""
         joined = b"".join(self._output)
         self._output.clear()
         return joined
@@ -94,7 +94,7 @@ class Session:
     # -- what arrives --------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> Iterator[Event]:
-        """Events, one at a time. Raises SpdyError: send what `output` has, then close."""
+        """Yield the events in `data`. On SpdyError, send `output` and close the connection."""
         try:
             for frame in self._reader.feed(data):
                 yield from self._take(frame)
@@ -120,7 +120,9 @@ class Session:
             yield Left()
 
     def _syn_stream(self, frame: Control) -> Iterator[Event]:
-        """The block is unpacked in any case, or those after it could not be."""
+        """Handle SYN_STREAM. Its headers are always decompressed, as later blocks depend on
+        them.
+        """
         stream_id, headers = frame.number(), self._unpacker.unpack(frame.payload[10:])
         if stream_id % 2 == self._own or stream_id <= self._last_id:
             raise SpdyError(f"stream {stream_id} after {self._last_id}")
@@ -138,7 +140,8 @@ class Session:
         if stream is None and not self._was_opened(frame.stream_id):
             raise SpdyError(f"data for stream {frame.stream_id}, which was never opened")
         if stream is None or not stream.receiving:
-            self._acknowledge(frame.stream_id, len(frame.data))  # sent before it knew
+            # Sent before the peer saw the reset.
+            self._acknowledge(frame.stream_id, len(frame.data))
             return
         if frame.data:
             yield Received(frame.stream_id, frame.data)
@@ -169,7 +172,7 @@ class Session:
         return stream_id
 
     def send(self, stream_id: int, data: bytes) -> None:
-        """Nothing is sent on a stream that is over."""
+        """Queue data, unless the stream is closed for sending."""
         stream = self._streams.get(stream_id)
         if stream is not None and stream.sending:
             for at in range(0, len(data), frames.DATA_SIZE_BYTES_MAX):
@@ -177,7 +180,7 @@ class Session:
                 self._output.append(frames.data(stream_id, piece))
 
     def finish(self, stream_id: int) -> None:
-        """We send no more on the stream; may be called twice."""
+        """Close the stream for sending. Repeated calls do nothing."""
         stream = self._streams.get(stream_id)
         if stream is not None and stream.sending:
             stream.sending = False
@@ -189,7 +192,7 @@ class Session:
             self._output.append(frames.rst_stream(stream_id, frames.CANCEL))
 
     def consumed(self, stream_id: int, size_bytes: int) -> None:
-        """So much of what was received was used: the other side may send that much more."""
+        """Report consumed bytes, which allows the peer to send that many more."""
         self._acknowledge(stream_id, size_bytes)
 
     def _acknowledge(self, stream_id: int, size_bytes: int) -> None:

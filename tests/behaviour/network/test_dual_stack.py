@@ -36,7 +36,7 @@ def pods(dual_stack: Services) -> tuple[str, str]:
 @pytest.fixture(autouse=True)
 def _no_change_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     yield
-    assert "made anew" not in caplog.text
+    assert "rewriting all rules" not in caplog.text
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])

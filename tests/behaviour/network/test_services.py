@@ -29,7 +29,7 @@ def pods(services: Services) -> tuple[str, str]:
 def _no_change_fails(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     """Fail if an incremental update failed, which a rebuild of the table would hide."""
     yield
-    assert "made anew" not in caplog.text
+    assert "rewriting all rules" not in caplog.text
 
 
 def reached(services: Services, client: str, address: str, port: int = 80, **how: str) -> set[str]:

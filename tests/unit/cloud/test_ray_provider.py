@@ -104,7 +104,7 @@ def test_a_port_of_the_machines_is_one_services_at_a_time() -> None:
     old, new, other = service("old", 80, "192.0.2.1"), service("new", 80), service("other", 443)
     listed = [old, new, other]
     hosts = Hosts(RayInstances(lambda: [A], {"n1": A}), lambda: listed)
-    with pytest.raises(CloudError, match=r"port 80 \(TCP\) of the machines is that of default/old"):
+    with pytest.raises(CloudError, match=r"port 80 \(TCP\) of the hosts is in use by default/old"):
         run(hosts.ensure(new, [node("n1")]))
     assert run(hosts.ensure(other, [node("n1")]))
     listed.remove(old)

@@ -107,7 +107,7 @@ def test_pods_can_be_aligned_where_there_is_one_numa_node(tmp_path: Path) -> Non
     numa.check("single-numa-node", str(tmp_path))
     (tmp_path / "node1").mkdir()
     numa.check("none", str(tmp_path))
-    with pytest.raises(ValueError, match="this machine has 2 NUMA nodes"):
+    with pytest.raises(ValueError, match="this host has 2 NUMA nodes"):
         numa.check("restricted", str(tmp_path))
 
 

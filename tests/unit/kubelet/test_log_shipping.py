@@ -83,7 +83,7 @@ def test_what_was_refused_is_sent_again_and_rotation_loses_nothing_that_is_there
         collector.status = 503
         for at in range(0, 40, 10):
             rig.write(*wanted[at : at + 10], size_bytes_max=600)
-            with pytest.raises(OSError, match="answered 503"):
+            with pytest.raises(OSError, match="returned 503"):
                 await rig.ship_all()
         assert len(list(rig.log.parent.iterdir())) > 2
         collector.status = 204

@@ -205,7 +205,7 @@ def test_the_status_at_the_end_of_a_command_is_its_exit_code() -> None:
     assert exit_code(json.dumps(failed).encode()) == 42
     with pytest.raises(RuntimeFailure, match=r"^no such program$"):
         exit_code(b'{"status": "Failure", "message": "Internal error occurred: no such program"}')
-    with pytest.raises(RuntimeFailure, match="did not tell"):
+    with pytest.raises(RuntimeFailure, match="reported no exit status"):
         exit_code(b"")
 
 

@@ -95,7 +95,7 @@ def test_what_was_not_taken_is_sent_again_in_order(collector: PostCollector) -> 
         collector.status = 503
         for _ in range(3):
             await rig.shipper.measure()
-            with pytest.raises(OSError, match="answered 503"):
+            with pytest.raises(OSError, match="returned 503"):
                 await rig.shipper.ship()
         collector.status = 200
         for _ in range(3):

@@ -1,6 +1,6 @@
-"""AWS: EC2 instances, Network Load Balancers, routes, EBS volumes (a CSI driver: `csi_controller`).
+"""The AWS provider: EC2 instances, Network Load Balancers, routes and EBS volumes (CSI).
 
-Needs boto3, which `pip install raykube[aws]` brings. Everything that is made carries the tag
+It requires boto3 (`pip install raykube[aws]`). Every resource that it creates has the tag
 `kubernetes.io/cluster/NAME: owned`.
 """
 
@@ -22,7 +22,7 @@ _FIELDS = {"region": str, "endpointURL": str, "subnets": [str], "routes": bool}
 
 
 def check(config: Mapping[str, Any]) -> None:
-    """Raises ValueError for what `provider` would not take."""
+    """Validate the provider's config. Raises ValueError."""
     config_files.check(config, _FIELDS, closed=True)
     Settings.parse(config)
 

@@ -1,4 +1,4 @@
-"""Calls of AWS by boto3, in threads: its errors become ours."""
+"""Calls AWS through boto3 in threads, and converts its errors to CloudError."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ from cluster.machinery.meta import Object
 
 THREADS = 8
 ATTEMPTS = 8
-"""Of one call, when AWS throttles it or fails: boto3 waits longer before each, up to 20 s."""
+"""Attempts per call when AWS throttles or fails. boto3 backs off for up to 20 s."""
 CONNECT_S, ANSWER_S = 10.0, 60.0
 
 
 @dataclass(frozen=True)
 class Settings:
-    """The file of `--cloud-config`. Credentials are found as by every program that uses boto3."""
+    """The contents of `--cloud-config`. Credentials come from boto3's usual sources."""
 
     region: str = ""
-    """By default that of boto3's own configuration."""
+    """The default comes from boto3's configuration."""
     endpoint_url: str = ""
-    """Of another service that speaks AWS' protocol."""
+    """The URL of an AWS-compatible service."""
     subnets: Sequence[str] = ()
-    """Where load balancers stand; by default in the subnets of the nodes."""
+    """The subnets for load balancers. The default is the subnets of the nodes."""
     routes: bool = False
-    """Whether the network's own route tables lead to pods, and no overlay of the nodes."""
+    """Whether VPC route tables route pod traffic, instead of the nodes' overlay network."""
 
     @classmethod
     def parse(cls, given: Mapping[str, Any]) -> Settings:
-        """Raises ValueError for what is not there."""
+        """Parse the config. Raises ValueError for unknown keys."""
         names = {
             "region": "region",
             "endpointURL": "endpoint_url",
@@ -48,7 +48,7 @@ class Settings:
 
 
 class AwsError(CloudError):
-    """`code` is AWS' own, such as InvalidInstanceID.NotFound."""
+    """An error from AWS. `code` is its error code, such as InvalidInstanceID.NotFound."""
 
     def __init__(self, operation: str, code: str, message: str) -> None:
         super().__init__(f"{operation}: {code}: {message}")
@@ -56,7 +56,7 @@ class AwsError(CloudError):
 
 
 class Aws:
-    """`service` is boto3's name for it: ec2 or elbv2."""
+    """An AWS client. In all methods, `service` is boto3's name: ec2 or elbv2."""
 
     def __init__(self, settings: Settings, cluster: str) -> None:
         import boto3
@@ -81,11 +81,11 @@ class Aws:
         return str(self._clients["ec2"].meta.region_name)
 
     async def call(self, service: str, operation: str, **arguments: Any) -> Object:
-        """Raises AwsError, or CloudError if there is no answer."""
+        """Call an operation. Raises AwsError, or CloudError if there is no response."""
         return await self._run(operation, getattr(self._clients[service], operation), arguments)
 
     async def pages(self, service: str, operation: str, key: str, **arguments: Any) -> list[Object]:
-        """What all pages together have under `key`."""
+        """Call a paginated operation and concatenate the lists under `key`."""
 
         def read(**given: Any) -> Object:
             paginator = self._clients[service].get_paginator(operation)
@@ -110,13 +110,13 @@ class Aws:
         return answer
 
     def tags(self, **more: str) -> list[Object]:
-        """For what belongs to this cluster."""
+        """Return the tags for a resource that this cluster owns."""
         found = {f"kubernetes.io/cluster/{self.cluster}": "owned", **more}
         return [{"Key": key, "Value": value} for key, value in found.items()]
 
 
 def filters(**wanted: Sequence[str]) -> list[Object]:
-    """As EC2 has them: `vpc_id=["..."]` is `vpc-id`."""
+    """Build EC2 filters. The argument `vpc_id=["..."]` becomes the filter `vpc-id`."""
     return [
         {"Name": name.replace("_", "-"), "Values": [*values]} for name, values in wanted.items()
     ]

@@ -1,6 +1,6 @@
-"""The controller service of the CSI driver `ebs.csi.aws.com`: it stands beside each manager.
+"""The controller service of the CSI driver `ebs.csi.aws.com`. It runs next to each manager.
 
-Names, parameters of classes and topology are those of upstream's driver.
+Its names, StorageClass parameters and topology keys match upstream's driver.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _ABOUT = {
 
 
 class EbsController:
-    """Config: socket (its path), cluster_name, cloud_config (see `Settings`)."""
+    """The service's component. Config: socket, cluster_name, cloud_config (see `Settings`)."""
 
     address: str | None = None
 
@@ -129,7 +129,7 @@ class EbsController:
 
 
 def arguments(parameters: dict[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
-    """Of CreateVolume, and tags, from the parameters of a class. Raises Refused."""
+    """Convert StorageClass parameters to CreateVolume arguments and tags. Raises Refused."""
     options: dict[str, Any] = {"VolumeType": "gp3"}
     tags = {}
     for name, text in parameters.items():
@@ -153,7 +153,7 @@ def _zone(request: Any) -> str:
 
 
 def _translated(answer: Answer) -> Answer:
-    """Errors of AWS become those of CSI."""
+    """Wrap a handler so that AWS errors become CSI errors."""
 
     async def asked(request: Any) -> Any:
         try:
@@ -200,4 +200,4 @@ IDENTITY: dict[str, Answer] = {
     "GetPluginCapabilities": _plugin,
     "Probe": _probe,
 }
-"""What both services of the driver answer."""
+"""The Identity methods, which both services of the driver provide."""

@@ -1,4 +1,4 @@
-"""The node service of the CSI driver `ebs.csi.aws.com`: finds, formats and mounts the devices."""
+"""The node service of the CSI driver `ebs.csi.aws.com`, which formats and mounts devices."""
 
 from __future__ import annotations
 
@@ -20,12 +20,15 @@ from cluster.csi.serving import Answer, Refused, serve
 from cluster.kubelet.volumes import mounting
 
 VOLUMES_MAX = 25
-"""Attachments of most instances are 28 with their network interfaces and the root volume."""
+"""Most instances allow 28 attachments, including network interfaces and the root volume."""
 
 
 class EbsNode:
-    """Config: node_name, client, socket (in the node's registry folder), and perhaps devices (the
-    folder of the machine's devices). Registers once the node knows its instance."""
+    """The service's component. It registers with the kubelet once the node has a provider ID.
+
+    Config: node_name, client, socket (in the node's plugin registration directory), and optionally
+    devices (the host's device directory).
+    """
 
     address: str | None = None
 
@@ -55,7 +58,7 @@ class EbsNode:
         return Health(self._client is not None)
 
     async def _register(self) -> None:
-        """The cloud-node controller tells the node its provider ID."""
+        """Wait for the cloud-node controller to set the provider ID, then start serving."""
         assert self._client is not None
         known = asyncio.Event()
 
@@ -95,7 +98,7 @@ class EbsNode:
         return found
 
     async def _stage(self, request: Any) -> Any:
-        """Nothing to do for a block volume: each pod gets the device."""
+        """Mount the device. Block volumes need no staging, as each pod gets the device itself."""
         if request.volume_capability.HasField("mount"):
             wanted = request.volume_capability.mount
             options, device = [*wanted.mount_flags], await self._find(request)

@@ -1,4 +1,4 @@
-"""Block devices of a node's EBS volumes. Blocking: call it in a thread. Raises OSError."""
+"""Finds and mounts EBS block devices. These functions block, so call them in a thread."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _APPEARS_S, _LOOK_S = 15.0, 0.2
 
 
 def find(folder: str, volume_id: str, device: str) -> str:
-    """The device of a volume below `folder` (/dev). NVMe devices have names of their own."""
+    """Wait for a volume's device under `folder` (/dev). NVMe devices are found by volume ID."""
     names = (
         f"disk/by-id/nvme-Amazon_Elastic_Block_Store_{volume_id.replace('-', '')}",
         os.path.relpath(device, "/dev"),
@@ -28,7 +28,7 @@ def find(folder: str, volume_id: str, device: str) -> str:
 
 
 def bind(source: str, target: str, *, read_only: bool) -> None:
-    """A folder, or a device."""
+    """Bind-mount a directory or a device."""
     if mounting.is_mounted(target):
         return
     os.makedirs(os.path.dirname(target), exist_ok=True)
@@ -43,7 +43,7 @@ def bind(source: str, target: str, *, read_only: bool) -> None:
 
 
 def leave(target: str) -> None:
-    """Unmounted, and nothing in its place."""
+    """Unmount a target and remove its mount point."""
     mounting.unmount(target)
     if os.path.isdir(target):
         os.rmdir(target)
@@ -52,7 +52,7 @@ def leave(target: str) -> None:
 
 
 def grow(path: str) -> None:
-    """The file system that is mounted there, to the size of its device."""
+    """Grow the file system at `path` to the size of its device."""
     said = mounting.run("findmnt", "-n", "-o", "SOURCE,FSTYPE", "--target", path)
     device, kind = said.split()[:2]
     if kind == "xfs":

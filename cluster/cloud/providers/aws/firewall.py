@@ -1,4 +1,4 @@
-"""Security groups: who reaches a load balancer, and that it reaches the nodes."""
+"""Security groups that control access to a load balancer and from it to the nodes."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class Firewall:
     async def ensure(
         self, name: str, uid: str, vpc: str, targets: Sequence[Target], sources: Sequence[str]
     ) -> str:
-        """The id of the load balancer's own group."""
+        """Create or update a load balancer's security group and return its ID."""
         found = await self._find(uid)
         group_id = found["GroupId"] if found else await self._create(name, uid, vpc)
         wanted = covering([(p, t.port) for t in targets for p in protocols(t)], sources)
@@ -65,7 +65,7 @@ class Firewall:
     async def admit(
         self, group_id: str, targets: Sequence[Target], instances: Iterable[Object]
     ) -> None:
-        """To the ports of the nodes, by the first group of each."""
+        """Allow a load balancer to reach the node ports, in each instance's first group."""
         ports = [(p, t.node_port) for t in targets for p in protocols(t)]
         ports += [("tcp", int(t.health_port)) for t in targets if t.health_port.isdigit()]
         wanted = covering(ports, [group_id])
@@ -77,7 +77,7 @@ class Firewall:
             await self._change(node_group, ours, wanted if node_group in ids else set())
 
     async def delete(self, uid: str) -> None:
-        """AWS refuses while the load balancer still ends: RetryLater."""
+        """Delete the security group. Raises RetryLater while the load balancer still uses it."""
         if (found := await self._find(uid)) is None:
             return
         group_id = found["GroupId"]
@@ -86,7 +86,7 @@ class Firewall:
             await self._aws.call("ec2", "delete_security_group", GroupId=group_id)
         except AwsError as error:
             if error.code == "DependencyViolation":
-                text = "the load balancer still ends: its security group is deleted then"
+                text = "waiting for the load balancer's deletion to delete its security group"
                 raise RetryLater(text, _RETRY_S) from error
             if error.code != "InvalidGroup.NotFound":
                 raise
@@ -96,7 +96,7 @@ class Firewall:
         return next(iter(await self._list(wanted)), None)
 
     async def _admitting(self, group_id: str) -> list[Object]:
-        """Groups with a rule about this one."""
+        """Return the security groups with a rule that refers to this group."""
         return await self._list(filters(**{"ip-permission.group-id": [group_id]}))
 
     async def _list(self, wanted: list[Object]) -> list[Object]:

@@ -1,4 +1,4 @@
-"""EC2 instances of nodes: known by the node's provider ID, and before that by its address."""
+"""Finds a node's EC2 instance by its provider ID or, before it has one, by its address."""
 
 from __future__ import annotations
 
@@ -14,12 +14,11 @@ SCHEME = "aws://"
 ALIVE = ("pending", "running", "shutting-down", "stopping", "stopped")
 DOWN = ("stopping", "stopped")
 _BATCH = 200
-"""Values of a filter, of which EC2 takes so many."""
+"""The maximum number of values in an EC2 filter."""
 
 
 def addresses_of(machines: Mapping[str, Mapping[str, Any]]) -> dict[str, Sequence[str]]:
-    """Of each node's machine. A cluster of its own has a loopback address for Ray: then it is this
-    machine, with all that it has."""
+    """Return the addresses of each node's host. A loopback address means the local host."""
     return {
         name: machine_addresses.table()
         if found["address"].startswith("127.")
@@ -29,7 +28,7 @@ def addresses_of(machines: Mapping[str, Mapping[str, Any]]) -> dict[str, Sequenc
 
 
 def instance_id(provider_id: str) -> str:
-    """`aws:///ZONE/ID`, as upstream's."""
+    """Extract the instance ID from a provider ID, `aws:///ZONE/ID` as upstream."""
     return provider_id.rpartition("/")[2] if provider_id.startswith(SCHEME) else ""
 
 
@@ -38,7 +37,7 @@ class Ec2Instances:
         self._aws, self._addresses = aws, addresses
 
     async def of(self, node: Object) -> Object | None:
-        """None also for one that was terminated."""
+        """Return a node's instance, or None if it has none or the instance was terminated."""
         if own := instance_id((node.get("spec") or {}).get("providerID") or ""):
             found = await self._by_id(own)
         elif addresses := self._addresses.get(node["metadata"]["name"]):
@@ -49,7 +48,7 @@ class Ec2Instances:
         return next((each for each in found if each["State"]["Name"] in ALIVE), None)
 
     async def of_all(self, nodes: Sequence[Object]) -> list[Object]:
-        """Each instance once. Nodes that have none are left out."""
+        """Return the distinct instances of these nodes, skipping nodes without one."""
         ids = {instance_id((node.get("spec") or {}).get("providerID") or "") for node in nodes}
         wanted = sorted(ids - {""})
         found = []
@@ -59,7 +58,7 @@ class Ec2Instances:
         return found
 
     async def exists(self, node: Object) -> bool:
-        """Nodes of other kinds, simulated ones for instance, are not ours to delete."""
+        """Whether the instance exists. Other nodes, such as simulated ones, always do."""
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         return not provider_id.startswith(SCHEME) or await self.of(node) is not None
 
@@ -71,7 +70,7 @@ class Ec2Instances:
         found = await self.of(node)
         if found is None:
             name = node["metadata"]["name"]
-            raise CloudError(f"no EC2 instance has an address of the machine of node {name}")
+            raise CloudError(f"no EC2 instance has an address of the host of node {name}")
         zone = found["Placement"]["AvailabilityZone"]
         return InstanceMetadata(
             f"{SCHEME}/{zone}/{found['InstanceId']}",
@@ -95,7 +94,7 @@ class Ec2Instances:
 
 
 def _addresses(node: Object, instance: Object) -> list[Object]:
-    """A node whose pods have networks has an address of its own within the instance."""
+    """Return a node's addresses. With pod networking it has its own address in the instance."""
     private = instance.get("PrivateIpAddress") or ""
     own = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP) or private
     outer = instance.get("PublicIpAddress") or (private if own != private else "")

@@ -1,6 +1,6 @@
-"""A Network Load Balancer for each Service: a listener and a target group for each port.
+"""One Network Load Balancer per Service, with a listener and a target group per port.
 
-All that is made for a Service carries its uid as a tag, and is found by it when it has to go.
+Every resource is tagged with the Service's UID, which is how it is found for deletion.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from cluster.cloud.providers.aws.ports import Target
 from cluster.machinery import meta
 
 _TAGS_BATCH, _TARGETS_BATCH = 20, 200
-"""How many AWS takes at once."""
+"""The batch size limits of AWS."""
 _RETRY_S, _REPLACE_S = 5.0, 1.0
 
 
@@ -53,7 +53,7 @@ class NetworkLoadBalancers:
         return [{"hostname": balancer["DNSName"]}]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Everything is compared: security groups follow the nodes too."""
+        """Reconcile everything, because security groups also depend on the nodes."""
         await self.ensure(service, nodes)
 
     async def ensure_deleted(self, service: Object) -> None:
@@ -114,7 +114,7 @@ class NetworkLoadBalancers:
         return self._aws.tags(**more)
 
     async def _group(self, service: Object, target: Target, vpc: str) -> str:
-        """Of targets. Making the same one again finds it."""
+        """Create a target group and return its ARN. The call is idempotent."""
         health = {"HealthCheckProtocol": "TCP", "HealthCheckPort": target.health_port}
         if target.health_path:
             health |= {"HealthCheckProtocol": "HTTP", "HealthCheckPath": target.health_path}
@@ -197,7 +197,7 @@ class NetworkLoadBalancers:
 
 
 def one_subnet_each_zone(instances: Sequence[Object]) -> list[str]:
-    """A load balancer takes no more."""
+    """Return one subnet per zone, which is the most that a load balancer accepts."""
     by_zone = {each["Placement"]["AvailabilityZone"]: each["SubnetId"] for each in instances}
     return sorted(by_zone.values())
 

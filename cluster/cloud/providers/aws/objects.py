@@ -1,4 +1,4 @@
-"""The objects by which claims find the driver of EBS volumes: its CSIDriver and a StorageClass."""
+"""The CSIDriver and StorageClass objects for EBS volumes."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ OBJECTS: dict[str, dict[str, Any]] = {
 
 
 class EbsObjects(Controller):
-    """Makes them once, when it begins to work: from then on they are for users to change."""
+    """Creates the objects once at startup. Users may change them afterwards."""
 
     name = "ebs-objects"
-    account = ""  # the manager's own
+    account = ""  # Uses the manager's own credentials.
 
     def watches(self) -> Sequence[Watch]:
         return []

@@ -1,4 +1,4 @@
-"""What a Service wants of a Network Load Balancer. Pure."""
+"""Translates a Service's ports to Network Load Balancer targets. Pure."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ _SCHEMES = {
     INTERNAL: {"true": _PRIVATE, "false": _PUBLIC, "0.0.0.0/0": _PRIVATE},
 }
 KUBELET_PORT = str(_KUBELET_PORT + PAST_RAY)
-"""UDP has no health checks of its own: a node is asked by TCP."""
+"""UDP has no health checks, so the kubelet's TCP port is checked instead."""
 NAME_MAX = 32
 
 
 @dataclass(frozen=True)
 class Target:
-    """A listener's port, and the port of the nodes that it sends to."""
+    """A listener port and the node port that it forwards to."""
 
     port: int
     protocol: str
-    """As AWS has it: TCP, UDP or TCP_UDP."""
+    """TCP, UDP or TCP_UDP."""
     node_port: int
     health_port: str
-    """`traffic-port`, or a number."""
+    """`traffic-port` or a port number."""
     health_path: str = ""
 
     def group_name(self, uid: str) -> str:
-        """Of its target group. What cannot be changed there is part of it."""
+        """Return the target group's name, which is derived from its immutable settings."""
         text = f"{uid} {self}"
         return f"k8s-{hashlib.sha256(text.encode()).hexdigest()}"[:NAME_MAX]
 
 
 def targets(service: Object) -> list[Target]:
-    """Raises CloudError for a Service without node ports."""
+    """Return a Service's targets. Raises CloudError if it has no node ports."""
     by_port = defaultdict(list)
     for port in service["spec"].get("ports") or ():
         if not port.get("nodePort"):
@@ -56,7 +56,7 @@ def targets(service: Object) -> list[Target]:
 
 
 def _target(service: Object, ports: list[Object]) -> Target:
-    """TCP and UDP of one port are one listener, to one node port."""
+    """Build one target. TCP and UDP on the same port share a listener and a node port."""
     protocols = sorted({port.get("protocol", "TCP") for port in ports})
     number, node_port = ports[0]["port"], ports[0]["nodePort"]
     if any(port["nodePort"] != node_port for port in ports):
@@ -70,7 +70,7 @@ def _target(service: Object, ports: list[Object]) -> Target:
 
 
 def balancer_name(service: Object) -> str:
-    """As upstream's."""
+    """Return the load balancer's name, derived from the UID as upstream."""
     uid: str = service["metadata"]["uid"]
     return ("a" + uid.replace("-", ""))[:NAME_MAX]
 

@@ -1,6 +1,6 @@
-"""Entries of the VPC's route tables lead to the pods of each node, without an overlay.
+"""Routes pod traffic through the VPC's route tables instead of an overlay.
 
-Every table by which a node's subnet goes has an entry for each range of pods.
+Every table that a node's subnet uses gets one entry per pod CIDR.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ _FULL = (
 
 
 class VpcRoutes:
-    """`nodes` lists those of the cluster."""
+    """The routes of a VPC. `nodes` returns the cluster's nodes."""
 
     def __init__(
         self, aws: Aws, instances: Ec2Instances, nodes: Callable[[], Sequence[Object]]
     ) -> None:
         self._aws, self._instances, self._nodes = aws, instances, nodes
         self._tables: builtins.list[Object] = []
-        """As `list` found them, with what was done since."""
+        """The tables from the last `list`, with the changes made since."""
 
     async def list(self) -> Sequence[Route]:
         nodes = self._nodes()
@@ -47,7 +47,7 @@ class VpcRoutes:
         if instance is None:
             raise CloudError(f"node {route.node} has no EC2 instance")
         own = instance["InstanceId"]
-        if instance.get("SourceDestCheck", True):  # it would drop packets of pods
+        if instance.get("SourceDestCheck", True):  # The check would drop the packets of pods.
             await self._aws.call(
                 "ec2", "modify_instance_attribute", InstanceId=own, SourceDestCheck={"Value": False}
             )
@@ -65,7 +65,7 @@ class VpcRoutes:
             raise
 
     async def delete(self, route: Route) -> None:
-        """In all tables where it leads to the same instance."""
+        """Delete a route from all tables in which it points to the same instance."""
         for table in self._tables:
             for entry in [each for each in table["Routes"] if _leads(each, route.cidr, route.name)]:
                 where = _destination(route.cidr) | {"RouteTableId": table["RouteTableId"]}
@@ -80,8 +80,11 @@ class VpcRoutes:
 def tables_of(
     subnets: Iterable[str], every: Sequence[Object], nodes: Sequence[Object]
 ) -> builtins.list[Object]:
-    """Those that the subnets go by: a subnet without one of its own has its network's main one. And
-    those that lead to pods already, since a subnet may have lost its last node."""
+    """Return the route tables to manage.
+
+    These are the tables of the subnets, which default to the VPC's main table, and tables that
+    already have pod routes, since a subnet may have lost its last node.
+    """
     own = {
         association["SubnetId"]: table
         for table in every
@@ -99,8 +102,7 @@ def tables_of(
 
 
 def routes_in(tables: Sequence[Object], nodes: Sequence[Object]) -> Iterator[Route]:
-    """What leads to instances. A route that is right, but not in all tables, is left out: it is
-    still to be made."""
+    """Yield the routes to instances. A valid route is omitted while any table lacks it."""
     found = Counter(
         (cidr, entry.get("InstanceId") or "", entry.get("State") == "blackhole")
         for table in tables
@@ -114,7 +116,7 @@ def routes_in(tables: Sequence[Object], nodes: Sequence[Object]) -> Iterator[Rou
 
 
 def _node(cidr: str, instance: str, nodes: Iterable[Object]) -> str:
-    """The one on this instance whose pods have this range, or ""."""
+    """Return the name of the node on this instance with this pod CIDR, or ""."""
     for node in nodes:
         spec = node.get("spec") or {}
         is_here = instance and instance_id(spec.get("providerID") or "") == instance

@@ -1,4 +1,4 @@
-"""EBS volumes and snapshots. What is repeated finds what was begun before: CSI asks for that."""
+"""EBS volumes and snapshots. All operations are idempotent, as CSI requires."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from cluster.cloud.providers.aws.api import Aws, AwsError, tag_filter
 
 GIB = 1 << 30
 VOLUME_NAME, SNAPSHOT_NAME = "CSIVolumeName", "CSIVolumeSnapshotName"
-"""Tags, as those of upstream's driver."""
+"""The tags that upstream's driver uses."""
 DEVICES = tuple(
     f"/dev/xvd{first}{second}" for first in "bc" for second in "abcdefghijklmnopqrstuvwxyz"
 )
-"""Names that AWS leaves to EBS volumes."""
+"""The device names that AWS reserves for EBS volumes."""
 _POLL_S, _LIMIT_S = 1.0, 90.0
 _NOT_ATTACHED = ("IncorrectState", "InvalidAttachment.NotFound", "InvalidVolume.NotFound")
 
 
 class Conflict(CloudError):
-    """What is there is not what is asked for."""
+    """An existing resource does not match the request."""
 
 
 class Volumes:
     def __init__(self, aws: Aws, clock: Clock) -> None:
         self._aws, self._clock = aws, clock
         self._locks: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """By instance: a device's name is chosen, then taken."""
+        """Per instance, so that two attachments do not choose the same device name."""
 
     async def create(
         self, name: str, size_gib: int, zone: str, options: Object, tags: Mapping[str, str]
     ) -> Object:
-        """`options`: more arguments of CreateVolume. Raises Conflict."""
+        """Create a volume. `options` are additional CreateVolume arguments. Raises Conflict."""
         found = await self._aws.pages(
             "ec2", "describe_volumes", "Volumes", Filters=[tag_filter(VOLUME_NAME, name)]
         )
@@ -62,13 +62,13 @@ class Volumes:
                 raise
 
     async def get(self, volume_id: str) -> Object:
-        """Raises AwsError."""
+        """Describe a volume. Raises AwsError."""
         found = await self._aws.call("ec2", "describe_volumes", VolumeIds=[volume_id])
         volume: Object = found["Volumes"][0]
         return volume
 
     async def attach(self, volume_id: str, instance_id: str) -> str:
-        """The name of its device. Raises Conflict if another instance has it."""
+        """Attach a volume and return its device name. Raises Conflict if attached elsewhere."""
         for attachment in (await self.get(volume_id)).get("Attachments") or ():
             if attachment["InstanceId"] != instance_id and attachment["State"] != "detached":
                 raise Conflict(f"{volume_id} is attached to {attachment['InstanceId']}")
@@ -86,7 +86,7 @@ class Volumes:
         return await self._device(volume_id, instance_id)
 
     async def _device(self, volume_id: str, instance_id: str) -> str:
-        """ "" if the volume is not attached there."""
+        """Return the volume's device name on an instance, or "" if it is not attached there."""
         found = (await self.get(volume_id)).get("Attachments") or ()
         devices = [each["Device"] for each in found if each["InstanceId"] == instance_id]
         return next(iter(devices), "")
@@ -109,7 +109,7 @@ class Volumes:
                 raise
 
     async def grow(self, volume_id: str, size_gib: int) -> int:
-        """Its size afterwards, in GiB."""
+        """Expand a volume and return its new size in GiB."""
         volume = await self.get(volume_id)
         if volume["Size"] >= size_gib:
             return int(volume["Size"])
@@ -118,7 +118,7 @@ class Volumes:
         return int(grown["Size"])
 
     async def _until(self, volume_id: str, holds: Callable[[Object], bool]) -> Object:
-        """The volume once that is so. Raises CloudError after a while: CSI then asks again."""
+        """Poll a volume until a condition holds. Raises CloudError on timeout; CSI retries."""
         ends_s = self._clock.now() + _LIMIT_S
         while not holds(volume := await self.get(volume_id)):
             if volume["State"] == "error" or self._clock.now() > ends_s:
@@ -127,7 +127,7 @@ class Volumes:
         return volume
 
     async def snapshot(self, name: str, volume_id: str, tags: Mapping[str, str]) -> Object:
-        """Raises Conflict if the name is that of another volume's."""
+        """Create a snapshot. Raises Conflict if another volume's snapshot has this name."""
         found = await self._aws.pages(
             "ec2", "describe_snapshots", "Snapshots", Filters=[tag_filter(SNAPSHOT_NAME, name)]
         )

@@ -1,6 +1,6 @@
-"""A Ray cluster as a cloud: its machines are the instances, and Services answer at their addresses.
+"""The Ray provider. Ray hosts are the instances, and load balancers use the hosts' addresses.
 
-With a pool of addresses that are nobody's, load balancers are those of the provider `local`.
+With a pool of unassigned addresses, load balancers work as in the `local` provider.
 """
 
 from __future__ import annotations
@@ -38,6 +38,6 @@ def provider(context: Context) -> Provider:
 
 
 def check(config: Mapping[str, Any]) -> None:
-    """Raises ValueError for what the autoscaler would not take."""
+    """Validate the autoscaler's config. Raises ValueError."""
     config_files.check(config, {"idleSeconds": float})
     scaling.settings(config)

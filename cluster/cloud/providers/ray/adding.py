@@ -1,4 +1,4 @@
-"""Adds a node to a running cluster, on a machine that has none."""
+"""Adds a node to a running cluster, on a host that has none."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ log = logging.getLogger(__name__)
 async def add_node(
     growth: Growth, machine: Machine, taken: Iterable[str], labels: Mapping[str, str]
 ) -> str:
-    """Its name, which none of `taken` has. Raises ActorError."""
+    """Start a node with a name that is not in `taken` and return that name. Raises ActorError."""
     from actors.hosts import ray as ray_host
 
     index = scaling.next_index(name for name in taken if name.startswith("node-"))
@@ -26,5 +26,5 @@ async def add_node(
     spec = await asyncio.to_thread(growth.node, index, machine, labels, ports)
     request = {"verb": "add", "actor": added.to_dict(spec)}
     await ray_host.ask_supervisor(growth.spec.name, request)
-    log.info("node %s is added on %s", spec.name, machine.address)
+    log.info("adding node %s on %s", spec.name, machine.address)
     return spec.name

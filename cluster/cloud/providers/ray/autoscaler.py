@@ -25,13 +25,13 @@ from cluster.machinery.node_matching import TO_BE_DELETED
 from cluster.machinery.status import ApiError
 
 ADDED = "raykube.dev/added"
-"""The label of nodes that came for pods, and go again."""
+"""The label of nodes that the autoscaler added and may remove."""
 _REMOVE = "cluster.cli.leaving:elsewhere"
-"""What leaves nothing of a node on its machine."""
+"""The function that removes a node's state from its host."""
 
 
 class RayAutoscaler(MachinesController):
-    """`config["cloud_config"]`: see `scaling.settings`."""
+    """Adds and removes nodes. For `config["cloud_config"]`, see `scaling.settings`."""
 
     name = "cluster-autoscaler"
     look_s = 5.0
@@ -44,7 +44,7 @@ class RayAutoscaler(MachinesController):
         self._pods = self.informers.indexed("pods", "node", index_by_node)
         self._nodes = self.informers.of("nodes")
         self._busy_s: dict[str, float] = {}
-        """When each added node was last seen with pods, or was first missed."""
+        """When each added node last had pods, or was first found to be missing."""
         self._demand = Demand()
 
     def watches(self) -> Sequence[Watch]:
@@ -65,7 +65,7 @@ class RayAutoscaler(MachinesController):
         actors = [name for name, entry in picture.items() if entry["kind"] == "node"]
         added = [node for node in self._nodes.list() if ADDED in _labels(node)]
         for node in added:
-            if meta.name(node) not in actors:  # it went when the cluster stopped
+            if meta.name(node) not in actors:  # It was removed when the cluster stopped.
                 await self._forget(meta.name(node))
             elif self._is_over(node):
                 await self._remove(node)
@@ -77,7 +77,7 @@ class RayAutoscaler(MachinesController):
             await self._grow(waiting, actors)
 
     async def _is_missing_one(self, actors: Sequence[str]) -> bool:
-        """Whether an added node is still to appear. One that had the time for it is given up."""
+        """Whether an added node has yet to register. Nodes that exceed START_S are removed."""
         missing = [name for name in actors if self._is_added(name) and not self._nodes.get(name)]
         now_s = self.clock.now()
         late = [name for name in missing if now_s - self._busy_s.setdefault(name, now_s) > START_S]
@@ -111,7 +111,7 @@ class RayAutoscaler(MachinesController):
         return room and scaling.helps(machine.labels, pod, self._volumes_of(pod))
 
     def _could_help(self, pod: Object) -> bool:
-        """Whether it could run on a machine that Ray has yet to start."""
+        """Whether the pod could run on a new Ray host."""
         return scaling.helps(scaling.label_selector(pod), pod, self._volumes_of(pod))
 
     def _volumes_of(self, pod: Object) -> list[Object]:
@@ -132,7 +132,7 @@ class RayAutoscaler(MachinesController):
         return now_s - self._busy_s.setdefault(name, now_s) > self._idle_s
 
     async def _remove(self, node: Object) -> None:
-        """Closed to pods first; one that came in this moment keeps it."""
+        """Cordon and remove a node, unless a pod was scheduled to it in the meantime."""
         from actors.hosts import ray as ray_host
         from actors.hosts import ray_reservations
 
@@ -153,7 +153,7 @@ class RayAutoscaler(MachinesController):
         await self._forget(name)
 
     async def _end(self, name: str) -> None:
-        """The actor."""
+        """Remove a node's actor."""
         from actors.hosts import ray as ray_host
 
         self._busy_s.pop(name, None)

@@ -1,4 +1,4 @@
-"""What controllers that follow the machines of a Ray cluster have in common."""
+"""The base class of controllers that track the hosts of a Ray cluster."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ ALL = "machines"
 
 
 class MachinesController(Controller):
-    """Looks again every `look_s`. `config["growth"]`: see `compose.cloud`."""
+    """Polls every `look_s`. For `config["growth"]`, see `compose.cloud`."""
 
-    account = ""  # the manager's own
+    account = ""  # Uses the manager's own credentials.
     workers = 1
     look_s: float
 
@@ -39,4 +39,4 @@ class MachinesController(Controller):
 
     @abstractmethod
     async def look(self) -> None:
-        """Raises ActorError."""
+        """Reconcile once. Raises ActorError."""

@@ -1,4 +1,4 @@
-"""Load balancers at the addresses of machines: every machine with nodes answers at the port."""
+"""Load balancers that use host addresses. Every host with nodes serves the Service's ports."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from cluster.cloud.providers.ray.instances import RayInstances
 from cluster.machinery import meta
 
 Port = tuple[int, str]
-"""A number and its protocol."""
+"""A port number and its protocol."""
 
 
 class Hosts:
-    """A port is one Service's on all machines. `listed`: all Services that there are."""
+    """Assigns each port to one Service across all hosts. `listed` returns all Services."""
 
     def __init__(self, instances: RayInstances, listed: Callable[[], Iterable[Object]]) -> None:
         self._instances, self._listed = instances, listed
         self._ensured: dict[str, set[Port]] = {}
-        """By the uid of the Service: those whose status the list does not show yet."""
+        """By Service UID: assigned ports that the cached Service status does not show yet."""
 
     async def get(self, service: Object) -> Ingress | None:
         held = ingress_of(service)
@@ -29,11 +29,11 @@ class Hosts:
         self._take_ports(service)
         addresses = await self._addresses(nodes)
         if not addresses:
-            raise CloudError("no machine with nodes is alive")
+            raise CloudError("no host with nodes is alive")
         return [{"ip": address, "ipMode": "VIP"} for address in addresses]
 
     async def update(self, service: Object, nodes: Sequence[Object]) -> None:
-        """Other machines are other addresses, which only `ensure` tells."""
+        """Request a call to `ensure`, because different hosts mean different addresses."""
         raise RetryLater("its addresses are to be looked up again", 0.0)
 
     async def ensure_deleted(self, service: Object) -> None:
@@ -47,7 +47,7 @@ class Hosts:
             held = ports_of(other) if is_told else self._ensured.get(uid, set())
             if uid != own and (both := sorted(wanted & held)):
                 port, protocol = both[0]
-                text = f"port {port} ({protocol}) of the machines is that of {meta.key(other)}"
+                text = f"port {port} ({protocol}) of the hosts is in use by {meta.key(other)}"
                 raise CloudError(f"{text}: choose another port, or use --load-balancer-pool")
         self._ensured[own] = wanted
 

@@ -1,4 +1,4 @@
-"""Machines of the Ray cluster as instances of nodes; several nodes may share one."""
+"""Treats Ray hosts as the instances of nodes. Several nodes may share one host."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _NOT_TOLD = ("ray.io/node-id", ZONE, REGION, GROUP)
 
 
 class RayInstances:
-    """`machines` asks Ray for those that are alive; `placed` says where each node was put.
+    """`machines` lists the live Ray hosts, and `placed` maps each node to its original host.
 
-    `come_back`: a machine with the label `host` is expected to: while it is away it counts as shut
-    down. Another one is gone when Ray has lost it.
+    With `come_back`, a host with the label `host` is expected to return, and counts as shut down
+    while it is missing. Any other host is gone once Ray has lost it.
     """
 
     def __init__(
@@ -32,14 +32,14 @@ class RayInstances:
         self._machines, self._placed, self._come_back = machines, placed, come_back
 
     async def of(self, node: Object) -> Machine | None:
-        """The live machine of a node."""
+        """Return a node's live host, or None."""
         return self.among(node, await self.live())
 
     async def live(self) -> Sequence[Machine]:
         return await asyncio.to_thread(self._machines)
 
     def among(self, node: Object, live: Sequence[Machine]) -> Machine | None:
-        """A node that was added later has the address of its machine."""
+        """Find a node's host in `live`. A node that was added later is matched by address."""
         provider_id = (node.get("spec") or {}).get("providerID") or ""
         address = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP)
         for machine in live:
@@ -50,7 +50,7 @@ class RayInstances:
         return next((machine for machine in live if machine.address == address), None)
 
     async def exists(self, node: Object) -> bool:
-        """Nodes of other kinds, simulated ones for instance, are not ours to delete."""
+        """Whether the instance exists. Other nodes, such as simulated ones, always do."""
         known = self._placed.get(node["metadata"]["name"])
         comes_back = self._come_back and known is not None and bool(known.host)
         return comes_back or not self._is_ours(node) or await self.of(node) is not None
@@ -62,7 +62,7 @@ class RayInstances:
         name = node["metadata"]["name"]
         machine = await self.of(node)
         if machine is None:
-            raise CloudError(f"Ray has no live machine for node {name}")
+            raise CloudError(f"Ray has no live host for node {name}")
         labels = machine.labels
         return InstanceMetadata(
             SCHEME + machine.node_id,
@@ -79,7 +79,7 @@ class RayInstances:
 
 
 def _addresses(node: Object, machine: Machine) -> list[Object]:
-    """Its own, and that of its machine if it has another one."""
+    """Return the node's address, and its host's if that differs."""
     own = (node["metadata"].get("annotations") or {}).get(PROVIDED_IP) or machine.address
     found = [{"type": "InternalIP", "address": own}]
     if machine.address != own and not machine.address.startswith("127."):

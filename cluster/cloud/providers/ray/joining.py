@@ -1,4 +1,4 @@
-"""Each machine of the Ray cluster has a node: one that joins gets one, and keeps its name."""
+"""Starts a node on every host that joins the Ray cluster. A returning host keeps its node."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from cluster.cloud.providers.ray.controller import MachinesController
 from cluster.controllers.framework import Watch
 
 RETURN_S = 86400.0
-"""How long a node's name is kept for a machine that has left."""
+"""How long a node name is reserved for a host that has left."""
 
 
 class MachineNodes(MachinesController):
-    """Nodes of machines that are away are deleted by `cloud-node-lifecycle`; their actors wait, and
-    register them again."""
+    """Adds nodes for new hosts.
+
+    `cloud-node-lifecycle` deletes the Nodes of missing hosts. Their actors wait for the host and
+    then register again.
+    """
 
     name = "machine-nodes"
     look_s = 2.0
@@ -47,33 +50,33 @@ class MachineNodes(MachinesController):
             try:
                 name = await add_node(self._growth, machine, nodes, {})
             except (ActorError, ImportError, OSError, IndexError) as error:
-                # raykube is not installed there, or no part of the pods' range is left
+                # Either raykube is not installed there, or no pod CIDR is left.
                 failures.append(f"{machine.address}: {error}")
             else:
                 nodes[name] = machine.pin
         if failures:
-            raise CloudError(f"machines without a node: {'; '.join(failures)}")
+            raise CloudError(f"failed to start a node on these hosts: {'; '.join(failures)}")
 
 
 class Away:
-    """Since when each node's machine has been away."""
+    """Tracks how long each node's host has been missing."""
 
     def __init__(self) -> None:
         self._since_s: dict[str, float] = {}
 
     def lost(self, nodes: Iterable[str], now_s: float) -> list[str]:
-        """Those of the `nodes` that are away whose machines have had the time to return."""
+        """Return those of the missing `nodes` whose hosts did not return in time."""
         self._since_s = {name: self._since_s.get(name, now_s) for name in nodes}
         return [name for name, since_s in self._since_s.items() if now_s - since_s > RETURN_S]
 
 
 def away(picture: Mapping[str, Any]) -> list[str]:
-    """The nodes whose machine is."""
+    """Return the nodes whose host is missing."""
     found = [name for name, entry in picture.items() if entry["phase"] == Phase.AWAY]
     return [name for name in found if picture[name]["kind"] == "node"]
 
 
 def without_node(live: Sequence[Machine], pins: Iterable[str]) -> list[Machine]:
-    """`pins`: of the machines that have one."""
+    """Return the live hosts without a node. `pins` identifies the hosts that have one."""
     taken = set(pins)
     return [machine for machine in live if machine.pin not in taken]

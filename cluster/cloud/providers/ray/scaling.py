@@ -1,4 +1,4 @@
-"""When a cluster needs another machine, and when it can give one back. Pure."""
+"""Decides when a cluster needs another host and when it can release one. Pure."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from cluster.machinery import meta, node_matching, node_selector
 from cluster.machinery.meta import Object
 
 Bundle = dict[str, float]
-"""Amounts by Ray's names of resources."""
+"""Amounts by Ray resource name."""
 
 _SHAPES_MAX = 50
 START_S, SETTLED_S = 900.0, 15.0
-"""How long a node may take to start, as with the cluster autoscaler, and then to get pods."""
+"""How long a node may take to start, as in the cluster autoscaler, and then to receive pods."""
 _MEMORY_SHARE = 0.7
-"""Of a machine's memory Ray says what its object store leaves."""
+"""Ray reports only the share of a host's memory that its object store does not use."""
 _OVER = ("Succeeded", "Failed")
 _MIRROR = "kubernetes.io/config.mirror"
 
 
 def waiting(pods: Iterable[Object]) -> list[Object]:
-    """Those for which the scheduler finds no node."""
+    """Return the pods that the scheduler has marked unschedulable."""
     return [pod for pod in pods if _is_unschedulable(pod)]
 
 
@@ -65,7 +65,7 @@ def label_selector(pod: Object) -> dict[str, str]:
 
 
 def helps(labels: Mapping[str, str], pod: Object, volumes: Iterable[Object]) -> bool:
-    """Whether room is all that the pod lacks, on a new node with these labels."""
+    """Whether a new node with these labels would satisfy the pod's placement constraints."""
     name = "new"
     node = {"metadata": {"name": name, "labels": node_object.labels(name, labels)}}
     needed = [((v["spec"].get("nodeAffinity") or {}).get("required")) for v in volumes]
@@ -82,14 +82,14 @@ def fits(machine: Machine, wanted: Bundle, free: Mapping[str, float] | None = No
 
 
 def free_machines(live: Iterable[Machine], used: Iterable[Machine]) -> list[Machine]:
-    """Those without a node."""
+    """Return the live hosts that have no node."""
     taken = list(used)
     free = [machine for machine in live if not any(same(machine, other) for other in taken)]
     return sorted(free, key=lambda each: (each.host, each.address))
 
 
 def is_idle(pods: Iterable[Object]) -> bool:
-    """Of a node: only what runs on every node is on it."""
+    """Whether a node's pods are only those that run on every node."""
     return all(map(_is_everywhere, pods))
 
 
@@ -102,7 +102,7 @@ def _is_everywhere(pod: Object) -> bool:
 
 
 def is_new(node: Object, now_s: float) -> bool:
-    """Whether it is still starting, or the scheduler has not had the time to use it."""
+    """Whether a node is still starting, or too new for the scheduler to have used it."""
     ready = meta.condition(node, "Ready") or {}
     created_s = meta.parse_time(node["metadata"]["creationTimestamp"])
     if ready.get("status") != "True":
@@ -111,13 +111,13 @@ def is_new(node: Object, now_s: float) -> bool:
 
 
 def next_index(taken: Iterable[str]) -> int:
-    """The first that no node has, named `node-N`."""
+    """Return the lowest N for which the name `node-N` is free."""
     names = set(taken)
     return next(index for index in range(len(names) + 1) if f"node-{index}" not in names)
 
 
 def settings(given: Mapping[str, Any]) -> float:
-    """`idleSeconds` of `--cloud-config`. Raises ValueError."""
+    """Return `idleSeconds` from `--cloud-config`. Raises ValueError."""
     if unknown := sorted(set(given) - {"idleSeconds"}):
         raise ValueError(f"{unknown[0]} is not supported here; there is idleSeconds")
     return float(given.get("idleSeconds", 600.0))

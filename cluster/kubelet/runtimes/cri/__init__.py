@@ -1,1 +1,1 @@
-"""The runtime `cri`: a container runtime (containerd, CRI-O) behind Kubernetes CRI v1."""
+"""The `cri` runtime, which uses containerd or CRI-O through CRI v1."""

@@ -1,4 +1,4 @@
-"""The calls of a container runtime behind a Unix socket. Every failure is a `CriError`."""
+"""The gRPC client for a container runtime's Unix socket. All failures raise `CriError`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MESSAGE_SIZE_BYTES_MAX = 16 << 20
 
 
 class CriError(OSError):
-    """What the container runtime answered, or that it did not; `code` is gRPC's."""
+    """The container runtime returned an error or did not respond. `code` is gRPC's."""
 
     def __init__(self, call: str, code: grpc.StatusCode, message: str) -> None:
         super().__init__(f"{call}: {message}")
@@ -32,7 +32,7 @@ class CriError(OSError):
 
 
 class CriClient:
-    """`endpoint` as in `--runtime-endpoint`: unix:///PATH, or a path alone."""
+    """A CRI client. `endpoint` is unix:///PATH or a path, as in `--runtime-endpoint`."""
 
     def __init__(self, endpoint: str) -> None:
         self.endpoint = endpoint if "://" in endpoint else f"unix://{endpoint}"
@@ -40,7 +40,7 @@ class CriClient:
             ("grpc.max_receive_message_length", _MESSAGE_SIZE_BYTES_MAX),
             ("grpc.initial_reconnect_backoff_ms", 100),
             ("grpc.max_reconnect_backoff_ms", 2000),
-            ("grpc.default_authority", "localhost"),  # a path is none, say Go's servers
+            ("grpc.default_authority", "localhost"),  # Go servers reject a path as :authority.
         ]
         self._channel = grpc.aio.insecure_channel(self.endpoint, options=options)
 
@@ -48,14 +48,17 @@ class CriClient:
         await self._channel.close()
 
     async def runtime(self, name: str, request: Any, timeout_s: float = CALL_TIMEOUT_S) -> Any:
-        """A call of the RuntimeService; the answer is of the type that belongs to it."""
+        """Call a method of the RuntimeService and return its response."""
         return await self._call(RUNTIME, name, request, timeout_s)
 
     async def images(
         self, name: str, request: Any, timeout_s: float | None = CALL_TIMEOUT_S
     ) -> Any:
-        """A call of the ImageService. A pull has no limit: the manager ends one that stands still,
-        and what was cancelled would begin anew."""
+        """Call a method of the ImageService.
+
+        A pull has no timeout: the runtime aborts a stalled pull, and a cancelled one would start
+        over.
+        """
         return await self._call(IMAGES, name, request, timeout_s)
 
     async def _call(self, service: str, name: str, request: Any, timeout_s: float | None) -> Any:
@@ -70,7 +73,7 @@ class CriClient:
             raise CriError(name, error.code(), error.details() or error.code().name) from None
 
     async def events(self) -> AsyncIterator[Any]:
-        """Events of containers. Not every container runtime has them (UNIMPLEMENTED)."""
+        """Yield container events. Some runtimes return UNIMPLEMENTED."""
         call = self._channel.unary_stream(
             RUNTIME + "GetContainerEvents",
             request_serializer=pb.GetEventsRequest.SerializeToString,

@@ -1,4 +1,4 @@
-"""The images of a container runtime: `images.ImageService` over CRI."""
+"""Implements `images.ImageService` over CRI."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 
 class CriImages:
-    """Other nodes of the machine may have the same images: they share what is pulled."""
+    """The runtime's images, which are shared with other nodes on the host."""
 
     def __init__(self, client: CriClient) -> None:
         self._client = client
         self.pinned = ""
-        """The name of an image that stays, whether or not a container uses it."""
+        """The name of an image that is kept even if no container uses it."""
 
     async def find(self, reference: str) -> Image | None:
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=reference))
@@ -51,6 +51,6 @@ class CriImages:
         await self._client.images("RemoveImage", request)
 
     async def in_use(self) -> set[str]:
-        """Of all nodes that share the container runtime."""
+        """Return the images in use by all nodes that share the container runtime."""
         answer = await self._client.runtime("ListContainers", pb.ListContainersRequest())
         return {name for c in answer.containers for name in (c.image.image, c.image_ref)}

@@ -1,4 +1,4 @@
-"""Rotation of the logs that a container runtime writes: by size, a few files kept."""
+"""Rotates the logs that a container runtime writes, by size, and keeps a few files."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ log = logging.getLogger(__name__)
 
 
 class LogFiles:
-    """PATH is written to, PATH.1 is the newest that was rotated. `reopen(container id)`."""
+    """Rotates PATH to PATH.1, and then calls `reopen(container_id)`."""
 
     def __init__(
         self, size_bytes_max: int, files_max: int, reopen: Callable[[str], Awaitable[None]]
@@ -21,7 +21,7 @@ class LogFiles:
         self._size_bytes_max, self._files_max, self._reopen = size_bytes_max, files_max, reopen
 
     async def rotate(self, container_id: str, path: str) -> None:
-        """If it is too large. If the runtime cannot reopen its log, the file keeps its name."""
+        """Rotate a log that is too large. If the runtime cannot reopen it, the rename is undone."""
         try:
             if os.stat(path).st_size < self._size_bytes_max:
                 return
@@ -31,7 +31,7 @@ class LogFiles:
         try:
             await self._reopen(container_id)
         except CriError as error:
-            log.warning("the log of container %s is not rotated: %s", container_id, error)
+            log.warning("failed to rotate the log of container %s: %s", container_id, error)
             os.replace(f"{path}.1", path)
 
     def _shift(self, path: str) -> None:

@@ -1,4 +1,4 @@
-"""Between the kubelet's own values and CRI's messages. Pure."""
+"""Converts between the kubelet's types and CRI messages. Pure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from cluster.kubelet.user_ranges import LENGTH
 POD_UID, POD_NAME = "io.kubernetes.pod.uid", "io.kubernetes.pod.name"
 POD_NAMESPACE, CONTAINER_NAME = "io.kubernetes.pod.namespace", "io.kubernetes.container.name"
 NODE_FOLDER = "raykube.dev/node-folder"
-"""Whose they are: several nodes of a machine may share one container runtime."""
+"""The label that identifies the owning node, since nodes on one host may share a runtime."""
 
 MASKED = (
     *("/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys"),
@@ -31,7 +31,7 @@ MASKED = (
     *("/proc/scsi", "/sys/firmware", "/sys/devices/virtual/powercap"),
 )
 READ_ONLY = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
-"""As upstream has it unless procMount is Unmasked: no container runtime is trusted to know."""
+"""Upstream's defaults unless procMount is Unmasked. They are always sent explicitly."""
 
 CPU_PERIOD_US = 100_000
 _SHARES_MIN, _SHARES_MAX, _QUOTA_US_MIN = 2, 262_144, 1000
@@ -47,23 +47,19 @@ _PROPAGATION = {
 
 
 def owned(node_folder: str, pod_uid: str = "") -> dict[str, str]:
-    """The labels by which what belongs to a node, or to a pod of it, is found."""
+    """Return the labels that select the objects of a node, or of one of its pods."""
     return {NODE_FOLDER: node_folder} | ({POD_UID: pod_uid} if pod_uid else {})
 
 
 def takes_groups(settings: dict[str, Any]) -> bool:
-    """Whether pods' control groups may be paths: with systemd's driver they are slices.
-
-    Of containerd's config, which alone tells it.
-    """
+    """Whether containerd's config accepts cgroup paths. The systemd driver needs slices."""
     runtimes = (settings.get("containerd") or {}).get("runtimes") or {}
     options = [each.get("options") or {} for each in runtimes.values()]
     return bool(runtimes) and not any(each.get("SystemdCgroup") for each in options)
 
 
 def reads_cdi(settings: dict[str, Any]) -> bool:
-    """Whether it knows what the names of CDI devices mean. Of containerd's config: version 1 has to
-    be told (`enable_cdi`); others do without."""
+    """Whether the runtime resolves CDI names. Only containerd 1 needs `enable_cdi` for that."""
     if "containerd" not in settings:
         return True
     told = settings.get("enableCDI")
@@ -74,7 +70,7 @@ def reads_cdi(settings: dict[str, Any]) -> bool:
 
 
 def sandbox_config(sandbox: PodSandbox, node_folder: str, attempt: int, *, on_host: bool) -> Any:
-    """`on_host`: the pods of this node have the network of the host."""
+    """Build a PodSandboxConfig. With `on_host`, all pods of the node use the host network."""
     labels = _pod_labels(sandbox, node_folder)
     of_host = on_host or sandbox.host_network
     return pb.PodSandboxConfig(
@@ -120,7 +116,7 @@ def namespaces(sandbox: PodSandbox, *, on_host: bool, target_id: str = "") -> An
 
 
 def _users(sandbox: PodSandbox) -> list[Any]:
-    """Empty for the machine's own."""
+    """Return the user namespace's ID mappings, or none for the host's users."""
     if not sandbox.first_user:
         return []
     return [pb.IDMapping(host_id=sandbox.first_user, container_id=0, length=LENGTH)]
@@ -130,7 +126,7 @@ def _users(sandbox: PodSandbox) -> list[Any]:
 
 
 def container_config(spec: ContainerSpec, image: Image, node_folder: str, *, on_host: bool) -> Any:
-    """Of a container whose image is here."""
+    """Build the ContainerConfig of a container whose image is present."""
     sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
     env = {"HOSTNAME": spec.hostname} | dict(spec.env)
     return pb.ContainerConfig(
@@ -176,7 +172,7 @@ def container_config(spec: ContainerSpec, image: Image, node_folder: str, *, on_
 
 
 def _security(spec: ContainerSpec, image: Image, node_folder: str, *, on_host: bool) -> Any:
-    """As upstream, the image's user is named too: who has a group must have a user."""
+    """Build the security context. As upstream, it names the image's user: a group needs one."""
     sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
     is_open = spec.privileged or spec.unmasked_proc
     security = pb.LinuxContainerSecurityContext(
@@ -204,7 +200,7 @@ def _security(spec: ContainerSpec, image: Image, node_folder: str, *, on_host: b
 
 
 def seccomp(spec: ContainerSpec, node_folder: str) -> Any:
-    """Profiles of type Localhost are files below `seccomp` in the node's folder."""
+    """Build the seccomp profile. Localhost profiles are under `seccomp` in the node directory."""
     kind = "Unconfined" if spec.privileged else spec.seccomp.kind
     profile = pb.SecurityProfile(profile_type=pb.SecurityProfile.ProfileType.Value(kind))
     if kind == "Localhost":
@@ -213,7 +209,7 @@ def seccomp(spec: ContainerSpec, node_folder: str) -> Any:
 
 
 def app_armor(spec: ContainerSpec) -> Any:
-    """None is the manager's default: that must not be asked for where there is no AppArmor."""
+    """Build the AppArmor profile, or None for the default, which also works without AppArmor."""
     if spec.privileged or spec.app_armor.kind == "RuntimeDefault":
         return None
     kind = pb.SecurityProfile.ProfileType.Value(spec.app_armor.kind)
@@ -221,7 +217,7 @@ def app_armor(spec: ContainerSpec) -> Any:
 
 
 def linux_resources(resources: Resources) -> Any:
-    """CPU shares and quota as upstream's kubelet makes them of thousandths of a processor."""
+    """Convert millicores to CPU shares and quota, as upstream's kubelet does."""
     shares = resources.cpu_request_milli * 1024 // 1000
     quota = resources.cpu_limit_milli * CPU_PERIOD_US // 1000
     return pb.LinuxContainerResources(
@@ -235,16 +231,17 @@ def linux_resources(resources: Resources) -> Any:
 
 
 def with_swap(given: Any, limited_by: str, swap_bytes: int = 0) -> Any:
-    """The same resources; `limited_by` is `swap.file_of_machine()`."""
+    """Add the swap limit to the resources. `limited_by` is `swap.file_of_machine()`."""
     if limited_by == swap.V2:
         given.unified[swap.V2] = str(swap_bytes)
     elif limited_by == swap.V1:
-        given.memory_swap_limit_in_bytes = given.memory_limit_in_bytes  # both together
+        # The limit for memory plus swap.
+        given.memory_swap_limit_in_bytes = given.memory_limit_in_bytes
     return given
 
 
 def container(status: Any, pod_uid: str) -> Container:
-    """From a ContainerStatus."""
+    """Convert a ContainerStatus."""
     running = status.state == pb.CONTAINER_RUNNING
     known = status.state != pb.CONTAINER_UNKNOWN
     code = status.exit_code if known else _UNKNOWN_EXIT_CODE
@@ -272,7 +269,7 @@ def _user(linux: Any) -> User:
 
 
 def signal_of(exit_code: int) -> int:
-    """A container that a signal ended exits with 128 and its number."""
+    """Return the signal behind an exit code of 128 plus its number, or 0."""
     number = exit_code - 128
     return number if number in {int(each) for each in signal.Signals} else 0
 

@@ -1,4 +1,4 @@
-"""Ending the pods of a node in its container runtime, without a kubelet: see `runtimes.reap`."""
+"""Stops a node's pods in its container runtime without a kubelet. See `runtimes.reap`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.kubelet.runtimes.cri.client import CALL_TIMEOUT_S, RUNTIME, SANDBOX
 
 
 class Reaper:
-    """Of the node in `data_dir`. Calls raise CriError if the container runtime is not there."""
+    """Cleans up the node in `data_dir`. Methods raise CriError if the runtime is down."""
 
     def __init__(self, data_dir: str, endpoint: str) -> None:
         options = [("grpc.default_authority", "localhost")]
@@ -20,7 +20,7 @@ class Reaper:
         self._labels = messages.owned(data_dir)
 
     def stop_all(self) -> int:
-        """SIGKILL to all containers and sandboxes that run; how many containers did."""
+        """Kill all running containers and sandboxes, and return the number of containers."""
         chosen = pb.ContainerFilter(label_selector=self._labels)
         chosen.state.state = pb.CONTAINER_RUNNING
         answer = self._call("ListContainers", pb.ListContainersRequest(filter=chosen))

@@ -1,6 +1,6 @@
-"""The runtime `cri`: containers by a container runtime (containerd, CRI-O) over CRI v1.
+"""The `cri` runtime, which runs containers in containerd or CRI-O through CRI v1.
 
-It outlives the kubelet, and so do its containers: they are found again by their labels.
+The containers outlive the kubelet, which finds them again by their labels.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _NOT_FOUND_CODE, _NOT_RUN_CODE, _TIMED_OUT_CODE = 127, 126, -1
 
 @dataclass(frozen=True)
 class _Shared:
-    """A sandbox that is there. `config` goes with each container that is made in it."""
+    """An existing sandbox. Its `config` is sent with each container that is created in it."""
 
     sandbox_id: str
     config: Any
@@ -60,7 +60,7 @@ class _Shared:
 
 
 class CriRuntime(ManagedRuntime):
-    """See `base.Runtime`. `on_host`: pods have the network of the host, not one of CNI's."""
+    """Implements `base.Runtime`. With `on_host`, pods use the host network instead of CNI."""
 
     warning = ""
     images: CriImages
@@ -79,7 +79,7 @@ class CriRuntime(ManagedRuntime):
         super().__init__(data_dir, seams, groups)
         self.name, self.strict_groups = "cri", False
         self._handlers: dict[str, Any] = {}
-        """By name, what they can do: RuntimeHandlerFeatures."""
+        """The RuntimeHandlerFeatures of each handler."""
         self._on_host = on_host
         self._swap = swap.file_of_machine()
         self._client = CriClient(endpoint)
@@ -90,12 +90,12 @@ class CriRuntime(ManagedRuntime):
         self._look = asyncio.Event()
         self._list_s = _LIST_S
         self._misses_events = False
-        """containerd 1 sends each event to one listener only, which may be another node."""
+        """containerd 1 sends each event to only one listener, which may be another node."""
 
     # -- the runtime as a whole ------------------------------------------------------------------
 
     async def start(self, on_change: Callable[[str], None]) -> None:
-        """Raises CriError if the container runtime does not answer."""
+        """Connect to the runtime. Raises CriError if it does not respond."""
         self._on_change = on_change
         version = await self._client.runtime("Version", pb.VersionRequest())
         self.name, self.version = version.runtime_name, version.runtime_version.lstrip("v")
@@ -118,7 +118,7 @@ class CriRuntime(ManagedRuntime):
         await self._client.close()
 
     async def _settings(self) -> dict[str, Any]:
-        """The container runtime's own config, if it tells it."""
+        """Return the runtime's own config, if it reports one."""
         answer = await self._client.runtime("Status", pb.StatusRequest(verbose=True))
         with contextlib.suppress(ValueError):
             return dict(json.loads(answer.info.get("config", "{}")))
@@ -144,7 +144,7 @@ class CriRuntime(ManagedRuntime):
         for sandbox in await self._list_sandboxes():
             self._sandboxes[sandbox.labels[messages.POD_UID]].add(sandbox.id)
         for each in await self._list_containers():
-            if each.state == pb.CONTAINER_CREATED:  # the kubelet ended before it was started
+            if each.state == pb.CONTAINER_CREATED:  # The kubelet exited before starting it.
                 await self._client.runtime(
                     "RemoveContainer", pb.RemoveContainerRequest(container_id=each.id)
                 )
@@ -166,13 +166,13 @@ class CriRuntime(ManagedRuntime):
     # -- what becomes of containers --------------------------------------------------------------
 
     async def _follow(self) -> None:
-        """List all containers now and then: not every container runtime reports their ends."""
+        """Relist all containers periodically, because not every runtime sends exit events."""
         while True:
             self._look.clear()
             try:
                 await self._look_at_all()
             except CriError as error:
-                log.info("the container runtime at %s: %s", self._client.endpoint, error)
+                log.info("failed to list the containers at %s: %s", self._client.endpoint, error)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._list_s):
                     await self._look.wait()
@@ -187,7 +187,7 @@ class CriRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_CONDITION_S)
 
     async def _end_with_sandboxes(self) -> None:
-        """What runs in a sandbox that has died shares nothing with the pod's next containers."""
+        """Kill the containers of a dead sandbox, which would share nothing with new ones."""
         running = {c.pod_uid for c in self._known.values() if c.running}
         if not running:
             return
@@ -232,7 +232,7 @@ class CriRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_RETRY_S)
 
     async def _refresh(self, container_id: str, pod_uid: str) -> Container:
-        """Ask for its state, and report a change."""
+        """Fetch a container's state and report any change."""
         request = pb.ContainerStatusRequest(container_id=container_id)
         old = self._known.get(container_id)
         try:
@@ -250,7 +250,7 @@ class CriRuntime(ManagedRuntime):
             await self.rotate_logs()
 
     async def rotate_logs(self) -> None:
-        """Those that are too large; once in 10 s that happens by itself."""
+        """Rotate the logs that are too large. This also runs every 10 s."""
         for container_id, container in list(self._known.items()):
             if container.running:
                 await self._logs.rotate(container_id, container.log_path)
@@ -276,7 +276,7 @@ class CriRuntime(ManagedRuntime):
         return shared.addresses
 
     async def _ready_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _Shared | None:
-        """The newest one that stands; what a call without an answer has made is found here too."""
+        """Return the newest ready sandbox, which may come from a call that got no response."""
         known = self._shared.get(sandbox.uid)
         self._sandboxes[sandbox.uid] |= {each.id for each in found}
         ready = [each for each in found if each.state == pb.SANDBOX_READY]
@@ -288,7 +288,7 @@ class CriRuntime(ManagedRuntime):
         return await self._shared_of(sandbox, newest.id, newest.metadata.attempt)
 
     async def _new_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _Shared:
-        """In place of those that have ended: their containers end with them."""
+        """Create a sandbox to replace the stopped ones, whose containers are stopped too."""
         for each in found:
             await self._stop_sandbox(each.id)
         attempt = 1 + max((each.metadata.attempt for each in found), default=-1)
@@ -347,7 +347,7 @@ class CriRuntime(ManagedRuntime):
                 await self._refresh(container_id, spec.pod_uid)
             raise RuntimeFailure("RunContainerError", error.message) from error
         started = await self._refresh(container_id, spec.pod_uid)
-        if self._list_s > _LIST_S:  # the event of its end may have come before it was known here
+        if self._list_s > _LIST_S:  # Its exit event may have arrived before it was tracked.
             self._look.set()
         return started
 
@@ -370,7 +370,7 @@ class CriRuntime(ManagedRuntime):
         return str(answer.container_id)
 
     def _settle_read_only(self, spec: ContainerSpec, config: Any) -> None:
-        """Whether mounts below read-only ones are so too. Raises RuntimeFailure."""
+        """Set recursive read-only mounts as far as supported. Raises RuntimeFailure."""
         handler = spec.sandbox.runtime_handler if spec.sandbox is not None else ""
         can = self.mounts_read_only_below(handler)
         wanted = {mount.target: mount.recursive for mount in spec.mounts if mount.recursive}
@@ -381,7 +381,7 @@ class CriRuntime(ManagedRuntime):
             mount.recursive_read_only = can and mount.container_path in wanted
 
     async def _drop_created(self, spec: ContainerSpec) -> None:
-        """Remove what an unanswered call has created: it would keep the name in use."""
+        """Remove a container from a call that got no response, since it holds the name."""
         with contextlib.suppress(CriError):
             for each in await self._list_containers():
                 same = each.labels[messages.POD_UID] == spec.pod_uid
@@ -403,7 +403,7 @@ class CriRuntime(ManagedRuntime):
                 if error.is_unknown_id:
                     await self._refresh(container_id, container.pod_uid)
                     return
-                log.warning("container %s does not end: %s", container_id, error)
+                log.warning("failed to stop container %s: %s", container_id, error)
                 await self._seams.clock.sleep(_RETRY_S)
 
     async def host_pid(self, container_id: str) -> int:
@@ -481,6 +481,6 @@ class CriRuntime(ManagedRuntime):
 
 
 def _streams(wanted: StreamOptions) -> dict[str, bool]:
-    """With a terminal there is no standard error of its own, and the container runtime insists."""
+    """Select the streams. The runtime rejects a separate stderr with a terminal."""
     error = wanted.stderr and not wanted.tty
     return {"stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": error}

@@ -1,4 +1,4 @@
-"""Commands in containers over CRI's streaming URLs: the client's side of SPDY/3.1."""
+"""The SPDY/3.1 client for CRI's exec and attach streaming URLs."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _SAID_AGAIN = (
     "error executing command in container: ",
     "failed to exec in container: ",
 )
-"""What the kubelet's own answer begins with."""
+"""The error prefixes that the kubelet adds itself."""
 
 
 class Begun:
-    """A link of which the first bytes have been read already."""
+    """A link whose first bytes have already been read."""
 
     def __init__(self, link: Link, first: bytes) -> None:
         self._link, self._first = link, first
@@ -42,7 +42,7 @@ class Begun:
         return first or await self._link.read()
 
     async def write(self, data: bytes, *, urgent: bool = False) -> None:
-        """That something was read need not be told to a server that has said all and gone."""
+        """Write data. Acknowledgements to a server that has already closed are dropped."""
         with contextlib.suppress(*((ConnectionError,) if urgent else ())):
             await self._link.write(data, urgent=urgent)
 
@@ -51,12 +51,12 @@ class Begun:
 
 
 class Spdy:
-    """A connection to a streaming URL, as its client."""
+    """A client connection to a streaming URL."""
 
     def __init__(self, link: Link, channel: Channel) -> None:
         self._link = link
-        # Streaming servers (spdystream) count nothing, and leave when they have said all: an answer
-        # that comes then would break the connection before the rest of it is read.
+        # spdystream servers have no flow control and close after their last frame. A WINDOW_UPDATE
+        # sent then would reset the connection before the rest is read.
         session = Session(client=True, acknowledge=False)
         self._connection = Connection(channel, session, lambda _stream: None)
         self._tasks = Tasks()
@@ -75,9 +75,9 @@ class Spdy:
 
 
 async def connect(network: Network, url: str, protocol: str) -> Spdy:
-    """Raises RuntimeFailure if the runtime's streaming server is not there or refuses."""
+    """Connect to the runtime's streaming server. Raises RuntimeFailure."""
     parts = urlsplit(url)
-    # Streaming servers sign their certificates themselves; the URL is what is secret.
+    # Streaming servers use self-signed certificates. The URL is the secret.
     secure = unverified_context() if parts.scheme == "https" else None
     host, port = parts.hostname or "", parts.port or (443 if secure else 80)
     try:
@@ -85,7 +85,7 @@ async def connect(network: Network, url: str, protocol: str) -> Spdy:
             _, link = await network.connect(host, port, Link, tls=secure)
             return await _upgraded(link, parts.path, parts.query, parts.netloc, protocol)
     except (OSError, TimeoutError) as error:
-        text = f"the runtime's streaming server at {parts.netloc}: {error or 'no answer'}"
+        text = f"the runtime's streaming server at {parts.netloc}: {error or 'no response'}"
         raise RuntimeFailure("ExecFailed", text) from error
 
 
@@ -105,7 +105,7 @@ async def _upgraded(link: Link, path: str, query: str, host: str, protocol: str)
         while b"\r\n\r\n" not in head:
             data = await link.read()
             if not data or len(head) > _HEAD_SIZE_BYTES_MAX:
-                raise ConnectionResetError("it ended the connection")
+                raise ConnectionResetError("the server closed the connection")
             head += data
         head, _, rest = head.partition(b"\r\n\r\n")
         if b" 101 " not in head.split(b"\r\n", 1)[0]:
@@ -138,7 +138,7 @@ class _Input:
 
 
 class RemoteCommand:
-    """`interactive.Running`, over the streams of one connection."""
+    """Implements `interactive.Running` over the streams of one connection."""
 
     def __init__(self, connection: Spdy, streams: Mapping[str, Stream]) -> None:
         self._connection, self._status = connection, streams["error"]
@@ -150,7 +150,7 @@ class RemoteCommand:
         self._resizing: asyncio.Task[None] | None = None
 
     def resize(self, columns: int, rows: int) -> None:
-        """Only the newest size counts."""
+        """Send the terminal size. Only the latest size is sent."""
         self._size = (columns, rows)
         if self._sizes is not None and (self._resizing is None or self._resizing.done()):
             self._resizing = self._tasks.run("resize", self._send_sizes(self._sizes))
@@ -162,7 +162,7 @@ class RemoteCommand:
                 await stream.write(json.dumps({"Width": columns, "Height": rows}).encode() + b"\n")
 
     async def wait(self) -> int:
-        """Raises RuntimeFailure if the command could not be run, or nobody knows how it ended."""
+        """Return the exit code. Raises RuntimeFailure if it failed to run or reported none."""
         text = b""
         while len(text) < _STATUS_SIZE_BYTES_MAX and (data := await self._status.read()):
             text += data
@@ -176,11 +176,11 @@ class RemoteCommand:
 
 
 def exit_code(text: bytes) -> int:
-    """From the status at the end of a command, as of v4.channel.k8s.io. Raises RuntimeFailure."""
+    """Parse the final status of v4.channel.k8s.io. Raises RuntimeFailure."""
     try:
         status: dict[str, Any] = json.loads(text)
     except ValueError:
-        raise RuntimeFailure("ExecFailed", "the runtime did not tell how it ended") from None
+        raise RuntimeFailure("ExecFailed", "the runtime reported no exit status") from None
     if status.get("status") == "Success":
         return 0
     for cause in (status.get("details") or {}).get("causes") or ():
@@ -193,7 +193,7 @@ def exit_code(text: bytes) -> int:
 
 
 async def command(network: Network, url: str, wanted: StreamOptions) -> RemoteCommand:
-    """Raises RuntimeFailure."""
+    """Open the streams of a command. Raises RuntimeFailure."""
     connection = await connect(network, url, COMMAND_PROTOCOL)
     names = ["error"]
     names += [name for name in ("stdin", "stdout", "stderr") if getattr(wanted, name)]

@@ -1,1 +1,1 @@
-"""The runtime `docker`: containers by a Docker daemon, over its Engine API."""
+"""The `docker` runtime, which uses a Docker daemon through its Engine API."""

@@ -1,7 +1,7 @@
-"""The Engine API of a Docker daemon: HTTP/1.1 over its Unix socket, a connection for each request.
+"""A Docker Engine API client: HTTP/1.1 over a Unix socket, one connection per request.
 
-Requests may be answered slowly (a wait, a log that is followed) or be taken over (exec, attach),
-and the daemon is on this machine: there is nothing to gain from keeping connections.
+Requests may be long-running (wait, followed logs) or hijacked (exec, attach), and the daemon is
+local, so reusing connections would gain nothing.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from typing import Any
 from urllib.parse import urlencode
 
 _VERSION = (1, 44)
-"""Of the API, at most: Docker 25. An older daemon is spoken to in its own."""
+"""The highest API version used, that of Docker 25. An older daemon's own version is used."""
 CALL_TIMEOUT_S = 120.0
 _BODY_SIZE_BYTES_MAX = 64 << 20
 _LINE_SIZE_BYTES_MAX = 1 << 20
 
 
 class EngineError(OSError):
-    """What the daemon answered, or that it did not (`status` is 0)."""
+    """The daemon returned an error, or did not respond (`status` is 0)."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -33,7 +33,7 @@ class EngineError(OSError):
 
 
 class Answer:
-    """A status and headers, and the body as it comes."""
+    """A response with a streamed body."""
 
     def __init__(
         self, reader: asyncio.StreamReader, status: int, headers: Mapping[str, str]
@@ -56,12 +56,12 @@ class Answer:
         async for piece in self.pieces():
             found += piece
             if len(found) > _BODY_SIZE_BYTES_MAX:
-                raise EngineError(0, "the Docker daemon's answer is too long")
+                raise EngineError(0, "the Docker daemon's response is too long")
         return bytes(found)
 
 
 class Engine:
-    """`endpoint`: unix:///PATH, or a path alone."""
+    """The client. `endpoint` is unix:///PATH or a path."""
 
     def __init__(self, endpoint: str) -> None:
         self.path = endpoint.removeprefix("unix://")
@@ -76,12 +76,14 @@ class Engine:
         *,
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> Any:
-        """The JSON of the answer, None if it has none. Raises EngineError."""
+        """Send a request and return its JSON body, or None if it is empty. Raises EngineError."""
         try:
             async with asyncio.timeout(timeout_s), self.open(method, path, query, body) as answer:
                 text = await answer.body()
         except TimeoutError:
-            raise EngineError(0, f"the Docker daemon did not answer in {timeout_s:g} s") from None
+            raise EngineError(
+                0, f"the Docker daemon did not respond within {timeout_s:g} s"
+            ) from None
         return json.loads(text) if text.strip() else None
 
     @asynccontextmanager
@@ -93,7 +95,7 @@ class Engine:
         body: Any = None,
         headers: Mapping[str, str] | None = None,
     ) -> AsyncIterator[Answer]:
-        """An answer whose body is read as it comes. Raises EngineError if it is an error."""
+        """Open a streamed response. Raises EngineError for an error status."""
         writer: asyncio.StreamWriter | None = None
         try:
             reader, writer = await self._connect()
@@ -111,7 +113,7 @@ class Engine:
     async def take_over(
         self, path: str, query: Mapping[str, Any] | None, body: Any
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """The connection itself, for what an exec or attach says. Raises EngineError."""
+        """Hijack a connection for exec or attach. Raises EngineError."""
         reader, writer = await self._connect()
         try:
             upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
@@ -123,11 +125,11 @@ class Engine:
         return reader, writer
 
     async def speaks(self, minor: int) -> bool:
-        """Whether version 1.`minor` of the API is understood."""
+        """Whether the negotiated API version is at least 1.`minor`."""
         return int((await self._versioned("")).partition(".")[2]) >= minor
 
     async def _versioned(self, path: str) -> str:
-        """Neither side speaks every version of the API: the daemon tells its latest."""
+        """Prefix a path with the API version, which is negotiated on first use."""
         if not self._version:
             reader, writer = await self._connect()
             try:
@@ -168,7 +170,7 @@ def _request(
 async def _answer(reader: asyncio.StreamReader) -> Answer:
     line = await reader.readline()
     if not line.startswith(b"HTTP/1."):
-        raise EngineError(0, "the Docker daemon ended the connection")
+        raise EngineError(0, "the Docker daemon closed the connection")
     headers = {}
     while (header := await reader.readline()).strip():
         name, _, value = header.decode("latin-1").partition(":")

@@ -1,7 +1,7 @@
-"""The images of a Docker daemon: `images.ImageService` over the Engine API.
+"""Implements `images.ImageService` over the Engine API.
 
-The daemon may be its owner's own. So what this node has pulled is noted, and all else is pinned:
-it is never removed to gain room.
+The daemon may hold the user's own images. This node therefore records the images that it pulls, and
+treats all others as pinned so that they are never garbage-collected.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 class DockerImages:
     def __init__(self, engine: Engine, data_dir: str, pinned: str = "") -> None:
-        """`pinned`: the name of an image that stays, whether or not a container uses it."""
+        """`pinned` names an image that is kept even if no container uses it."""
         self._engine, self._pinned = engine, pinned
         self._pulled = _Pulled(os.path.join(data_dir, "pulled-images.json"))
 
@@ -56,7 +56,7 @@ class DockerImages:
         return [self._marked(messages.image(each)) for each in found]
 
     def _marked(self, image: Image) -> Image:
-        """An image of this node that somebody has given one more name is theirs, too."""
+        """Pin an image unless this node pulled it and no user has added a name to it."""
         names = {*image.tags, *image.digests}
         is_own = image.id in self._pulled and names <= self._pulled.names(image.id)
         return replace(image, pinned=self._pinned in names or not is_own)
@@ -75,7 +75,7 @@ class DockerImages:
 
 
 class _Pulled:
-    """Which images this node has brought, with their names then: a file, read once."""
+    """A file that records the images that this node pulled, with their names at that time."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -100,13 +100,13 @@ class _Pulled:
 
 
 def tagged(reference: str) -> str:
-    """Without a tag and without a digest the daemon would fetch all tags."""
+    """Add `latest` to a bare name, for which the daemon would pull all tags."""
     last = reference.rpartition("/")[2]
     return reference if "@" in reference or ":" in last else f"{reference}:latest"
 
 
 def _check(line: bytes) -> None:
-    """Errors come in the middle of what is told about progress. Raises PullFailed."""
+    """Raise PullFailed if a line of the progress stream is an error."""
     told = json.loads(line) if line.strip() else {}
     if "error" in told:
         raise PullFailed(str(told["error"]))

@@ -1,6 +1,6 @@
-"""Copies what a Docker daemon keeps of a container's output to a CRI log, as it is written.
+"""Continuously copies a container's output from the Docker daemon to a CRI log.
 
-Lines that are there already (from before a restart of the kubelet) are known by their time.
+After a kubelet restart, timestamps identify the lines that were already copied.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ _LAST_SIZE_BYTES = 64 * 1024
 
 
 class LogCopy:
-    """PATH is written to; PATH.1 is the newest that was rotated."""
+    """Writes to PATH, and rotates it to PATH.1."""
 
     def __init__(self, engine: Engine, size_bytes_max: int, files_max: int) -> None:
         self._engine = engine
         self._size_bytes_max, self._files_max = size_bytes_max, files_max
 
     async def run(self, container_id: str, path: str, *, tty: bool) -> None:
-        """To the end of the container. Raises EngineError."""
+        """Copy until the container exits. Raises EngineError."""
         last = _last_stamp(path)
         query = {"follow": "1", "stdout": "1", "stderr": "1", "timestamps": "1"}
         if last:
@@ -51,7 +51,7 @@ class LogCopy:
 
 
 async def _lines(answer: Answer, *, tty: bool) -> AsyncIterator[tuple[bytes, bytes]]:
-    """(stream, time and text); a part of a long line comes without a line feed."""
+    """Yield (stream, timestamp and text). A partial line has no line feed."""
     chunks = _Chunks(answer)
     if not tty:
         while (frame := await chunks.frame()) is not None:
@@ -62,7 +62,7 @@ async def _lines(answer: Answer, *, tty: bool) -> AsyncIterator[tuple[bytes, byt
 
 
 class _Chunks:
-    """The pieces of a body, cut anew."""
+    """Re-splits the chunks of a body into frames or lines."""
 
     def __init__(self, answer: Answer) -> None:
         self._pieces = answer.pieces()
@@ -93,7 +93,7 @@ class _Chunks:
 
 
 def _last_stamp(path: str) -> str:
-    """Of the last line that was written, "" if there is none."""
+    """Return the timestamp of the last line written, or "" if there is none."""
     for name in (path, f"{path}.1"):
         with contextlib.suppress(FileNotFoundError), open(name, "rb") as file:
             file.seek(max(0, os.stat(name).st_size - _LAST_SIZE_BYTES))

@@ -1,4 +1,4 @@
-"""Between the kubelet's own values and the Engine API's JSON. Pure."""
+"""Converts between the kubelet's types and the Engine API's JSON. Pure."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from cluster.machinery.meta import Object
 ATTEMPT, LOG_PATH = "raykube.dev/attempt", "raykube.dev/log-path"
 _PROPAGATION = {"None": "rprivate", "HostToContainer": "rslave", "Bidirectional": "rshared"}
 SANDBOX = "POD"
-"""The container name of what holds a pod's namespaces."""
+"""The name of the container that holds a pod's namespaces."""
 
 
 def name(sandbox: PodSandbox, container: str, attempt: int) -> str:
-    """Unique on the machine, and readable in `docker ps`."""
+    """Return a container name that is unique on the host and readable in `docker ps`."""
     return f"k8s_{container}_{sandbox.name}_{sandbox.namespace}_{sandbox.uid}_{attempt}"
 
 
@@ -44,7 +44,7 @@ def _labels(sandbox: PodSandbox, node_folder: str, container: str) -> dict[str, 
 
 
 def sandbox_config(sandbox: PodSandbox, node_folder: str, image: str) -> Object:
-    """Of the container that holds the pod's namespaces. The network is the host's."""
+    """Build the config of the pod's sandbox container, which uses the host network."""
     host = {
         "NetworkMode": "host",
         "IpcMode": "host" if sandbox.host_ipc else "shareable",
@@ -83,7 +83,7 @@ def container_config(
 
 
 def _user(spec: ContainerSpec, image: Image) -> str:
-    """ "" is that of the image, with its group."""
+    """Return the User field. "" selects the image's user and group."""
     if spec.uid is None and spec.gid is None:
         return ""
     user = image.user if spec.uid is None else str(spec.uid)
@@ -148,7 +148,7 @@ def _cdi_devices(spec: ContainerSpec) -> list[Object]:
 
 
 def _security_options(spec: ContainerSpec, node_folder: str) -> list[str]:
-    """A Localhost profile is passed on as its text: the daemon reads no files."""
+    """Build the security options. The daemon needs a Localhost profile's text, not its path."""
     found = ["no-new-privileges"] if spec.no_new_privileges else []
     if spec.app_armor.kind != "RuntimeDefault":
         found.append(f"apparmor={spec.app_armor.name or 'unconfined'}")
@@ -174,7 +174,7 @@ def limits(resources: Resources) -> Object:
 
 
 def container(found: Object) -> Container:
-    """From what `inspect` tells."""
+    """Convert the result of a container `inspect`."""
     labels, state = found["Config"]["Labels"], found["State"]
     running = bool(state["Running"])
     code = int(state["ExitCode"])
@@ -197,7 +197,7 @@ def container(found: Object) -> Container:
 
 
 def time_of(text: str) -> float:
-    """Wall seconds of "2026-01-02T03:04:05.678901234Z"."""
+    """Convert a timestamp such as "2026-01-02T03:04:05.678901234Z" to Unix time."""
     whole, _, fraction = text.rstrip("Z").partition(".")
     return meta.parse_time(whole + "Z") + float(f"0.{fraction or 0}")
 
@@ -219,7 +219,7 @@ def usage(stats: Object) -> Usage:
 
 
 def image(found: Object) -> Image:
-    """From what `inspect` or a list tells."""
+    """Convert the result of an image `inspect` or list."""
     user = str((found.get("Config") or {}).get("User") or "").partition(":")[0]
     return Image(
         id=found["Id"],
@@ -232,7 +232,7 @@ def image(found: Object) -> Image:
 
 
 def auth(credentials: Credentials) -> str:
-    """The header X-Registry-Auth."""
+    """Return the value of the X-Registry-Auth header."""
     values = {
         "username": credentials.username,
         "password": credentials.password,

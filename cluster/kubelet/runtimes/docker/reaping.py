@@ -1,4 +1,4 @@
-"""Ending the containers of a node in its Docker daemon, without a kubelet: see `runtimes.reap`."""
+"""Stops a node's containers in its Docker daemon without a kubelet. See `runtimes.reap`."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from cluster.kubelet.runtimes.docker.messages import SANDBOX
 
 
 class Reaper:
-    """Of the node in `data_dir`. Calls raise OSError if the daemon is not there."""
+    """Cleans up the node in `data_dir`. Methods raise OSError if the daemon is down."""
 
     def __init__(self, data_dir: str, endpoint: str) -> None:
         self._endpoint = endpoint
         self._labels = [f"{key}={value}" for key, value in owned(data_dir).items()]
 
     def stop_all(self) -> int:
-        """SIGKILL to all that runs; how many containers did."""
+        """Kill all running containers and return their number, excluding sandboxes."""
         running = self._list({"status": ["running"]})
         for each in running:
             self._call("POST", f"/containers/{each['Id']}/kill")
@@ -34,7 +34,7 @@ class Reaper:
         return stopped
 
     def close(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing, because no connection is kept open."""
 
     def _list(self, filters: dict[str, list[str]]) -> list[Any]:
         chosen = json.dumps(filters | {"label": self._labels})
@@ -47,11 +47,11 @@ class Reaper:
         try:
             connection.sock.settimeout(CALL_TIMEOUT_S)
             connection.sock.connect(self._endpoint)
-            connection.request(method, path)  # in whatever version the daemon has
+            connection.request(method, path)  # Use the daemon's own API version.
             answer = connection.getresponse()
             body = answer.read()
         finally:
             connection.close()
-        if answer.status >= 400 and answer.status not in (404, 409):  # gone, or ended meanwhile
+        if answer.status >= 400 and answer.status not in (404, 409):  # Already removed or stopped.
             raise EngineError(answer.status, body.decode(errors="replace"))
         return body

@@ -1,7 +1,7 @@
-"""The runtime `docker`: containers by a Docker daemon over its Engine API.
+"""The `docker` runtime, which runs containers through a Docker daemon's Engine API.
 
-A pod's namespaces are held by a container of its own; its network is the host's, where pods have
-loopback addresses. Containers outlive the kubelet and are found again by their labels.
+A sandbox container holds each pod's namespaces. Pods use the host network with loopback addresses.
+Containers outlive the kubelet, which finds them again by their labels.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ _TIMED_OUT_CODE = -1
 
 
 class DockerRuntime(ManagedRuntime):
-    """See `base.Runtime`."""
+    """Implements `base.Runtime`."""
 
     name, warning = "docker", ""
     strict_groups = False
@@ -83,24 +83,24 @@ class DockerRuntime(ManagedRuntime):
         return False
 
     def mounts_read_only_below(self, handler: str) -> bool:
-        """Docker 25 can."""
+        """Whether recursive read-only mounts are supported, which needs Docker 25."""
         major = self.version.partition(".")[0]
         return major.isdecimal() and int(major) >= 25
 
     async def start(self, on_change: Callable[[str], None]) -> None:
-        """Raises EngineError if the daemon does not answer."""
+        """Connect to the daemon. Raises EngineError if it does not respond."""
         self._on_change = on_change
         found = await self._engine.call("GET", "/info")
         self.version = found["ServerVersion"]
         self.reads_cdi = bool(found.get("CDISpecDirs"))
         if found["CgroupDriver"] != "cgroupfs":
-            self._groups = None  # with systemd's driver they are slices
+            self._groups = None  # The systemd driver needs slices instead of paths.
         reap.record(self._owner, "docker", self._engine.path)
         for each in await self._list():
             pod_uid = each["Labels"][POD_UID]
             if each["Labels"][CONTAINER_NAME] == messages.SANDBOX:
                 self._sandboxes[pod_uid] = each["Id"]
-            elif each["State"] == "created":  # the kubelet ended before it was started
+            elif each["State"] == "created":  # The kubelet exited before starting it.
                 await self._delete(each["Id"])
             else:
                 await self._refresh(each["Id"])
@@ -128,11 +128,11 @@ class DockerRuntime(ManagedRuntime):
                         for line in filter(None, lines):
                             await self._has_died(json.loads(line)["Actor"]["ID"])
             except EngineError as error:
-                log.info("no events: %s", error)
+                log.info("the Docker event stream failed: %s", error)
             await self._seams.clock.sleep(_RETRY_S)
 
     async def _look(self) -> None:
-        """Find changes that had no event (the daemon was down, say), and the daemon's state."""
+        """Relist periodically, to check the daemon and find changes that had no event."""
         while True:
             try:
                 states = {each["Id"]: each["State"] for each in await self._list()}
@@ -146,7 +146,7 @@ class DockerRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_LOOK_S)
 
     async def _end_with_sandboxes(self, states: Mapping[str, str]) -> None:
-        """What runs beside a sandbox that has died shares nothing with what is started next."""
+        """Kill the containers of a dead sandbox, which would share nothing with new ones."""
         for container_id, container in list(self._known.items()):
             sandbox = self._sandboxes.get(container.pod_uid, "")
             if container.running and states.get(sandbox) != "running":
@@ -166,7 +166,7 @@ class DockerRuntime(ManagedRuntime):
                 copying = self._copy(new, tty=tty)
                 self._copies[container_id] = self._tasks.run("log", copying, container_id)
             if not new.running and (copy := self._copies.pop(container_id, None)):
-                await asyncio.wait([copy])  # its log is complete before anybody hears of its end
+                await asyncio.wait([copy])  # Complete its log before reporting the exit.
         except EngineError as error:
             if not error.is_unknown_id or old is None:
                 raise
@@ -181,7 +181,9 @@ class DockerRuntime(ManagedRuntime):
             except EngineError as error:
                 if error.is_unknown_id:
                     return
-                log.info("log of container %s: %s", container.container_id, error)
+                log.info(
+                    "failed to copy the log of container %s: %s", container.container_id, error
+                )
             await self._seams.clock.sleep(_RETRY_S)
 
     def pod_uids(self) -> list[str]:
@@ -209,7 +211,7 @@ class DockerRuntime(ManagedRuntime):
         return bool(found["State"]["Running"])
 
     async def _new_sandbox(self, sandbox: PodSandbox) -> None:
-        for each in await self._list(sandbox.uid):  # also one that a call without an answer made
+        for each in await self._list(sandbox.uid):  # Includes one from a call without a response.
             if each["Labels"][CONTAINER_NAME] == messages.SANDBOX:
                 await self._delete(each["Id"])
         image = await self.images.find(self._sandbox_image)
@@ -228,7 +230,7 @@ class DockerRuntime(ManagedRuntime):
         except EngineError as error:
             if error.status != 409:
                 raise
-            await self._delete(query["name"])  # of a call without an answer: the name is taken
+            await self._delete(query["name"])  # A call without a response left it behind.
             answer = await self._engine.call("POST", "/containers/create", query, config)
         return str(answer["Id"])
 
@@ -236,7 +238,7 @@ class DockerRuntime(ManagedRuntime):
         sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
         container_id = await self._create(spec, sandbox)
         os.makedirs(os.path.dirname(spec.log_path), mode=0o755, exist_ok=True)
-        Path(spec.log_path).touch()  # also of who says nothing
+        Path(spec.log_path).touch()  # A silent container has a log too.
         try:
             await self._engine.call("POST", f"/containers/{container_id}/start")
         except EngineError as error:
@@ -255,7 +257,7 @@ class DockerRuntime(ManagedRuntime):
             holder = self._sandboxes[spec.pod_uid]
             config = messages.container_config(spec, image, self._owner, holder)
             return await self._made(sandbox, spec.name, spec.attempt, config)
-        except OSError as error:  # the daemon's, or of a seccomp profile that is not there
+        except OSError as error:  # From the daemon, or a missing seccomp profile.
             raise RuntimeFailure("CreateContainerError", str(error)) from error
 
     async def end(self, container_id: str, grace_s: float) -> None:
@@ -269,8 +271,8 @@ class DockerRuntime(ManagedRuntime):
                     timeout_s=grace_s + _STOP_MARGIN_S,
                 )
             except EngineError as error:
-                if error.status not in (404, 409):  # gone, or it does not run
-                    log.warning("container %s does not end: %s", container_id, error)
+                if error.status not in (404, 409):  # Already removed or stopped.
+                    log.warning("failed to stop container %s: %s", container_id, error)
                     await self._seams.clock.sleep(_RETRY_S)
                     continue
             await self._engine.call("POST", f"/containers/{container_id}/wait")
@@ -391,7 +393,7 @@ class DockerRuntime(ManagedRuntime):
         try:
             stats = await self._engine.call("GET", f"/containers/{container_id}/stats", query)
             return messages.usage(stats)
-        except (EngineError, KeyError):  # it has ended meanwhile
+        except (EngineError, KeyError):  # It has exited in the meantime.
             return None
 
 

@@ -1,6 +1,6 @@
-"""Connections that exec and attach take over: `interactive.Running` over the Engine API.
+"""Implements `interactive.Running` over hijacked Engine API connections.
 
-Without a terminal output comes in frames: stream (1 byte), three zeros, length (4), payload.
+Without a terminal, output is framed: stream (1 byte), three zero bytes, length (4), payload.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Ended = Callable[[], Awaitable[int]]
 
 
 async def read_frame(reader: asyncio.StreamReader) -> tuple[int, bytes] | None:
-    """(stream, payload); None at the end."""
+    """Read (stream, payload), or return None at the end."""
     try:
         header = await reader.readexactly(_HEADER_BYTES)
         return header[0], await reader.readexactly(int.from_bytes(header[4:], "big"))
@@ -41,7 +41,7 @@ class _Input:
 
 
 class Taken:
-    """`ended` tells the exit code once all has been said."""
+    """A hijacked connection. `ended` returns the exit code after all output was read."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class Taken:
         self._tasks.run("resize", self._tell_size(columns, rows))
 
     async def _tell_size(self, columns: int, rows: int) -> None:
-        with contextlib.suppress(OSError):  # it may have ended meanwhile
+        with contextlib.suppress(OSError):  # It may have exited in the meantime.
             await self._resize(columns, rows)
 
     async def wait(self) -> int:

@@ -1,8 +1,8 @@
-"""Who is attached to a container: its output goes to all of them, their input to its process.
+"""Serves the clients that are attached to a container's input and output.
 
 A client connects to `FOLDER/attach.sock` and sends messages: kind (1 byte), length (4), payload.
-The first is HELLO with flags of what it wants. A client that reads slowly slows the container
-down, as a terminal would; one that has read nothing for a while is dropped.
+The first is HELLO, with flags for the streams that it wants. A slow client slows the container
+down, as a terminal would, and a client that stops reading is eventually dropped.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def message(kind: int, payload: bytes = b"") -> bytes:
 
 
 class Messages:
-    """Cuts a byte stream into messages. ValueError for one that is too large."""
+    """Splits a byte stream into messages. Raises ValueError for one that is too large."""
 
     def __init__(self) -> None:
         self._held = bytearray()
@@ -53,7 +53,7 @@ class Messages:
 
 
 class StandardInput:
-    """The writing end of the process's input; what it does not read yet is held."""
+    """The write end of the process's stdin, with a buffer for unread input."""
 
     def __init__(self, poller: Poller, descriptor: int, once: bool) -> None:
         os.set_blocking(descriptor, False)
@@ -73,7 +73,7 @@ class StandardInput:
             self._flush()
 
     def client_ended(self) -> None:
-        """Who was attached sends no more: with stdinOnce that ends the input for good."""
+        """Handle a client's end of input. With stdinOnce, this closes stdin."""
         if self.once:
             self._ending = True
             self._flush()
@@ -85,7 +85,7 @@ class StandardInput:
             except BlockingIOError:
                 self._poller.watch(self._descriptor, select.POLLOUT, lambda _: self._flush())
                 return
-            except OSError:  # nobody reads it any more
+            except OSError:  # The process has closed its stdin.
                 self._pending.clear()
                 self.close()
         if not self.closed:
@@ -132,7 +132,7 @@ class Attachments:
 
     @property
     def full(self) -> bool:
-        """Somebody has so much unread that no more output should be taken."""
+        """Whether a client's backlog is so large that reading output should pause."""
         return any(len(c.pending) > _PENDING_BYTES_MAX for c in self._clients.values())
 
     @property
@@ -141,7 +141,7 @@ class Attachments:
 
     @property
     def timed(self) -> bool:
-        """Somebody may have to be dropped soon."""
+        """Whether a client may soon have to be dropped."""
         return any(c.pending or c.leaves for c in self._clients.values())
 
     def _accept(self, _events: int) -> None:
@@ -196,14 +196,17 @@ class Attachments:
                 self._end_input(client, self._stdin)
 
     def _end_input(self, client: _Client, stdin: StandardInput) -> None:
-        """If the input stays open for others, this client goes when the answers to it have come:
-        the program may wait for more for ever."""
+        """Handle the end of a client's input.
+
+        If stdin stays open, the client is dropped once the output goes quiet, because the program
+        may wait for more input forever.
+        """
         client.wants &= ~(1 << STDIN)
         stdin.client_ended()
         client.leaves, client.moved_s = not stdin.once, time.monotonic()
 
     def output(self, kind: int, data: bytes) -> None:
-        """Pass on what the container has written."""
+        """Forward the container's output to the clients."""
         for client in list(self._clients.values()):
             if client.hears(kind):
                 if not client.pending:
@@ -224,7 +227,7 @@ class Attachments:
         self._watch(client)
 
     def drop_silent(self) -> None:
-        """Who has read nothing for a while must not hold the container up; who leaves, goes."""
+        """Drop the clients that have stalled, or that are leaving and have gone quiet."""
         now_s = time.monotonic()
         for client in list(self._clients.values()):
             if (client.pending or client.leaves) and now_s - client.moved_s > _SILENT_S:
@@ -240,7 +243,7 @@ class Attachments:
             self._stdin.client_ended()
 
     def close(self) -> None:
-        """The end of the connection tells clients that the container has ended."""
+        """Close all connections, which signals to clients that the container has exited."""
         for client in list(self._clients.values()):
             self._drop(client)
         self._poller.unwatch(self._listener.fileno())
@@ -248,7 +251,7 @@ class Attachments:
 
 
 def _listen(folder: str) -> socket.socket:
-    """By a relative name: the whole path may be longer than an address can be."""
+    """Listen on a relative path, because the full path may be too long for a socket."""
     listener = socket.socket(socket.AF_UNIX)
     os.chdir(folder)
     try:

@@ -1,4 +1,4 @@
-"""What a container's root may do: capabilities, by dropping all others for good."""
+"""Limits a container's Linux capabilities by permanently dropping all others."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ CHOWN DAC_OVERRIDE FSETID FOWNER MKNOD NET_RAW SETGID SETUID SETFCAP SETPCAP NET
 SYS_CHROOT KILL AUDIT_WRITE
 """
 NAMES = tuple(_ALL.split())
-"""By number, as in linux/capability.h."""
+"""The names in the numeric order of linux/capability.h."""
 DEFAULT = frozenset(_USUAL.split())
-"""Those of containerd and Docker."""
+"""The default set of containerd and Docker."""
 
 
 def kept(add: Iterable[str], drop: Iterable[str], *, privileged: bool) -> frozenset[str]:
-    """The names a container has in the end; ALL stands for every one, with or without CAP_."""
+    """Return a container's capabilities. Names may have the prefix CAP_, and ALL means all."""
     if privileged:
         return frozenset(NAMES)
     plus, minus = _names(add), _names(drop)

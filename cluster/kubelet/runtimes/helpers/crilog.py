@@ -1,6 +1,6 @@
 """Writes a container's output in the CRI log format, and rotates the file by size.
 
-A line is `2016-10-06T00:17:09.669794202Z stdout F text`; F ends a line, P is a part of one
+An entry is `2016-10-06T00:17:09.669794202Z stdout F text`. F marks a full line, and P a partial one
 (longer than 16 KiB, or cut off by the end of the output).
 """
 
@@ -13,7 +13,7 @@ PART_SIZE_BYTES_MAX = 16 * 1024
 
 
 class LogFile:
-    """Both streams of one container in one file, `path`, `path.1` (older) and so on."""
+    """One log for both streams of a container: `path`, the older `path.1`, and so on."""
 
     def __init__(self, path: str, size_bytes_max: int, files_max: int) -> None:
         self._path = path
@@ -31,7 +31,7 @@ class LogFile:
         self._size = os.fstat(self._fd).st_size
 
     def write(self, data: bytes) -> None:
-        """A full disk must not stop the container: what cannot be written is counted instead."""
+        """Append data. On a full disk it is counted as lost, so that the container continues."""
         if self._size and self._size + len(data) > self._size_bytes_max:
             self._rotate()
         try:
@@ -62,7 +62,7 @@ class LogFile:
 
 
 class Stream:
-    """Cuts one output stream into lines."""
+    """Splits one output stream into lines."""
 
     def __init__(self, name: str, log: LogFile) -> None:
         self._name = name.encode()
@@ -83,7 +83,7 @@ class Stream:
             self._log.write(b"".join(entries))
 
     def finish(self) -> None:
-        """The output ended: what has no line end is written as a part."""
+        """Write any unterminated text as a partial line when the output closes."""
         if self._pending:
             self._log.write(self._entry(self._log.stamp(), b"P", self._pending))
             self._pending = b""

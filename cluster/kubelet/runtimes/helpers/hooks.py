@@ -80,7 +80,7 @@ def _run(hook: Json, state: Json, before: Callable[[], None] | None = None) -> N
             preexec_fn=before,
         )
     except subprocess.TimeoutExpired:
-        raise OSError(f"{what} has not ended after {hook['timeout']} s") from None
+        raise OSError(f"{what} timed out after {hook['timeout']} s") from None
     except (OSError, subprocess.SubprocessError) as error:
         raise OSError(f"{what}: {error}") from None
     if done.returncode:

@@ -1,4 +1,4 @@
-"""The few Linux system calls that Python 3.11 does not offer, each raising OSError."""
+"""The Linux system calls that Python 3.11 lacks. All raise OSError."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC = 1, 2, 4, 8
 MS_REMOUNT, MS_BIND, MS_REC = 0x20, 0x1000, 0x4000
 MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MNT_DETACH = 2
-_OPEN_TREE, _MOVE_MOUNT = 428, 429  # the same on every architecture
+_OPEN_TREE, _MOVE_MOUNT = 428, 429  # The same on every architecture.
 _OPEN_TREE_CLONE, _AT_RECURSIVE, _MOVE_EMPTY_PATHS = 1, 0x8000, 0x44
 _FSOPEN, _FSCONFIG, _FSMOUNT, _FSCONFIG_CMD_CREATE = 430, 431, 432, 6
 _FSCONFIG_SET_FLAG, _FSCONFIG_SET_STRING = 0, 1
@@ -28,12 +28,12 @@ _KEYCTL_JOIN_SESSION_KEYRING = 1
 _MOUNT_SETATTR = 442
 _ATTR_IDMAP, _AT_EMPTY_PATH = 0x100000, 0x1000
 ATTR_RDONLY, ATTR_NODEV = 1, 4
-"""For `restrict`."""
+"""Flags for `restrict`."""
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER, PR_SET_NO_NEW_PRIVS = 1, 36, 38
 PR_CAPBSET_DROP, PR_SET_SECUREBITS = 24, 28
 PR_SET_DUMPABLE, PR_SET_KEEPCAPS = 4, 8
 SECBIT_NO_SETUID_FIXUP = 4
-"""Capabilities stay when a user id changes."""
+"""Keep capabilities when the user ID changes."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -49,9 +49,9 @@ def unshare(flags: int) -> None:
 
 
 def new_user_namespace(uid: int, gid: int, flags: int = 0) -> None:
-    """Become `uid` and `gid` there, who are nobody but this process's user outside.
+    """Enter a new user namespace in which this process's user is mapped to `uid` and `gid`.
 
-    `flags` are further namespaces. The process has all capabilities in them.
+    `flags` selects further namespaces, in which the process has all capabilities.
     """
     own_uid, own_gid = os.geteuid(), os.getegid()
     unshare(CLONE_NEWUSER | flags)
@@ -65,7 +65,7 @@ def new_user_namespace(uid: int, gid: int, flags: int = 0) -> None:
 
 
 def setns(path: str) -> None:
-    """Enter the namespace that a file of /proc/PID/ns stands for."""
+    """Enter the namespace of a file in /proc/PID/ns."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         enter_namespace(descriptor, path)
@@ -165,8 +165,10 @@ def restrict(tree: int, attribute: int) -> None:
 
 
 def map_owners(tree: int, users: int) -> None:
-    """Let a mount that is nowhere yet show owners as a user namespace has them (Linux 5.12; below
-    an overlay 5.19). Both are descriptors."""
+    """ID-map a detached mount to a user namespace. Both arguments are descriptors.
+
+    This needs Linux 5.12, or 5.19 below an overlay.
+    """
     attributes = (ctypes.c_uint64 * 4)(_ATTR_IDMAP, 0, 0, users)
     result = _libc.syscall(
         ctypes.c_long(_MOUNT_SETATTR), tree, b"",
@@ -176,7 +178,7 @@ def map_owners(tree: int, users: int) -> None:
 
 
 def set_file_owner(uid: int, gid: int) -> None:
-    """Of the files that this process makes, on the machine."""
+    """Set the host owner of the files that this process creates."""
     _libc.setfsgid(gid)
     _libc.setfsuid(uid)
 
@@ -230,9 +232,9 @@ def close_files_except(*kept: int) -> None:
 
 
 def start_ticks(pid: int) -> int:
-    """Start time of a process in clock ticks since boot (field 22 of stat); OSError if gone.
+    """Return a process's start time in clock ticks since boot. Raises OSError if it is gone.
 
-    Together with the pid it names one process for the life of the machine.
+    Together with the PID, it identifies a process until the next reboot.
     """
     with open(f"/proc/{pid}/stat", "rb") as file:
         return int(file.read().rpartition(b")")[2].split()[19])
@@ -244,7 +246,7 @@ def is_zombie(pid: int) -> bool:
 
 
 def children(pid: int) -> list[int]:
-    """Host pids of a process's direct children, oldest first."""
+    """Return the host PIDs of a process's direct children, oldest first."""
     try:
         with open(f"/proc/{pid}/task/{pid}/children", "rb") as file:
             return [int(text) for text in file.read().split()]
@@ -253,7 +255,7 @@ def children(pid: int) -> list[int]:
 
 
 def _children_by_scan(parent: int) -> list[int]:
-    """For kernels without CONFIG_PROC_CHILDREN."""
+    """Find children by scanning /proc, for kernels without CONFIG_PROC_CHILDREN."""
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):
         try:

@@ -1,4 +1,4 @@
-"""A small loop over descriptors: one callback each."""
+"""A minimal poll loop with one callback per descriptor."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import select
 from collections.abc import Callable
 
 Callback = Callable[[int], None]
-"""Told which poll events there are."""
+"""Receives the poll events of its descriptor."""
 
 
 class Poller:
@@ -16,7 +16,7 @@ class Poller:
         self._callbacks: dict[int, Callback] = {}
 
     def watch(self, descriptor: int, events: int, callback: Callback) -> None:
-        """A second call changes what the first one said."""
+        """Register a descriptor, replacing any earlier registration."""
         self._callbacks[descriptor] = callback
         self._poll.register(descriptor, events)
 
@@ -26,10 +26,10 @@ class Poller:
                 self._poll.unregister(descriptor)
 
     def run_once(self, timeout_ms: float | None = None) -> bool:
-        """Wait for events and handle them; whether there were any."""
+        """Wait for events, handle them, and return whether there were any."""
         events = self._poll.poll(timeout_ms)
         for descriptor, found in events:
             callback = self._callbacks.get(descriptor)
-            if callback is not None:  # one before it may have ended this one
+            if callback is not None:  # An earlier callback may have removed it.
                 callback(found)
         return bool(events)

@@ -1,7 +1,7 @@
-"""Which system calls a container may make: RuntimeDefault, as a filter for the kernel.
+"""Builds the RuntimeDefault seccomp filter.
 
-The list of what is refused is that of the default profile of Docker and containerd, by its
-effect: what reaches beyond a container. What a capability allows there is allowed here too.
+It has the effect of Docker's and containerd's default profile: it blocks the system calls that
+reach beyond a container, unless a capability allows them.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from typing import Any
 from cluster.kubelet.runtimes.helpers import linux
 
 _ARCHITECTURES = {"x86_64": (0xC000003E, 0), "aarch64": (0xC00000B7, 1)}
-"""The kernel's number, and the column below."""
+"""Each architecture's audit number and its column in the table below."""
 _OF_32_BITS = {"x86_64": (0x40000003, 2), "aarch64": (0x40000028, 3)}
-"""Programs of the machine's older kind, which have numbers of their own."""
+"""The same for the 32-bit variant of each architecture, which has its own call numbers."""
 _OCI_ARCHITECTURES = {
     "x86_64": ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
     "aarch64": ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
 }
 _X32 = 0x40000000
 _REFUSED = {
-    # name: numbers on x86_64, aarch64, i386 and arm, -1 where there is none; the key is the
-    # capability that allows it
+    # By the capability that allows them: each call's number on x86_64, aarch64, i386 and arm, or -1
+    # if it does not exist.
     "SYS_ADMIN": {
         "bpf": (321, 280, 357, 386), "fanotify_init": (300, 262, 338, 367),
         "fsconfig": (431, 431, 431, 431), "fsmount": (432, 432, 432, 432),
@@ -79,21 +79,21 @@ _CLONE_NEW = 0x7E020000
 _PERSONALITIES = (0, 8, 0x20000, 0x20008, 0xFFFFFFFF)
 _LOAD, _JUMP_EQUAL, _JUMP_SET, _JUMP_AT_LEAST, _RETURN = 0x20, 0x15, 0x45, 0x35, 0x06
 _JUMP = 0x05
-"""Always, and as far as its operand says: the others reach 255 instructions."""
+"""An unconditional jump of any distance. Conditional jumps reach only 255 instructions."""
 _NUMBER_AT, _ARCHITECTURE_AT, _FIRST_ARGUMENT_AT = 0, 4, 16
 _ALLOW, _EPERM, _ENOSYS, _KILL = 0x7FFF0000, 0x00050001, 0x00050026, 0x80000000
 _PR_SET_SECCOMP, _FILTER = 22, 2
 
 Instruction = tuple[int, int, int, int]
-"""Operation, jumps if true and if false, operand."""
+"""(opcode, jump if true, jump if false, operand)"""
 
 
 class Unsupported(Exception):
-    """There is no filter for this machine."""
+    """There is no filter for this architecture."""
 
 
 def default_filter(capabilities: Iterable[str], machine: str = "") -> list[Instruction]:
-    """RuntimeDefault for a container with these capabilities. Raises Unsupported."""
+    """Return RuntimeDefault for a container with these capabilities. Raises Unsupported."""
     machine = machine or os.uname().machine
     if machine not in _ARCHITECTURES:
         raise Unsupported(f"no seccomp filter for {machine}")
@@ -142,7 +142,7 @@ def _masked(call: str, mask: int, value: int) -> dict[str, Any]:
 
 
 def _rules(have: set[str], column: int, *, has_x32: bool = False) -> list[Instruction]:
-    """For one kind of programs."""
+    """Return the rules for one architecture."""
     found: list[Instruction] = [(_LOAD, 0, 0, _NUMBER_AT)]
     if has_x32:
         found += [(_JUMP_AT_LEAST, 0, 1, _X32), (_RETURN, 0, 0, _ENOSYS)]
@@ -166,7 +166,7 @@ def _refused(have: set[str], column: int) -> set[int]:
 
 
 def _clone(number: int) -> list[Instruction]:
-    """Threads and children yes, new namespaces no."""
+    """Allow `clone` for threads and processes, but not for new namespaces."""
     return [
         (_JUMP_EQUAL, 0, 4, number),
         (_LOAD, 0, 0, _FIRST_ARGUMENT_AT),
@@ -177,7 +177,7 @@ def _clone(number: int) -> list[Instruction]:
 
 
 def _personality(number: int) -> list[Instruction]:
-    """Only those that weaken nothing. Last, since it loads another word."""
+    """Allow only safe personalities. This comes last because it loads another word."""
     checks = [
         step
         for value in _PERSONALITIES
@@ -188,8 +188,10 @@ def _personality(number: int) -> list[Instruction]:
 
 
 def unknown_calls(last: int, machine: str) -> bytes:
-    """To stand before a filter that refuses by default: calls newer than the `last` one that it is
-    about do not exist, so that programs do without them instead of failing."""
+    """Return a filter that fails calls newer than `last` with ENOSYS.
+
+    It precedes a default-deny filter, so that programs fall back instead of failing.
+    """
     architecture, _ = _ARCHITECTURES[machine]
     return packed(
         [
@@ -204,12 +206,12 @@ def unknown_calls(last: int, machine: str) -> bytes:
 
 
 def packed(program: list[Instruction]) -> bytes:
-    """As the kernel takes it."""
+    """Encode a program for the kernel."""
     return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
 
 
 def install(code: bytes) -> None:
-    """For this process and all it starts, for good. Needs CAP_SYS_ADMIN or no_new_privs."""
+    """Install a filter on this process and its children. Needs CAP_SYS_ADMIN or no_new_privs."""
     buffer = ctypes.create_string_buffer(code, len(code))
     head = struct.pack("HxxxxxxP", len(code) // 8, ctypes.addressof(buffer))
     holder = ctypes.create_string_buffer(head, len(head))

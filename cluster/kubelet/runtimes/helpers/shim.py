@@ -101,7 +101,7 @@ def _kill(pids: list[int]) -> None:
 
 
 class _Output(NamedTuple):
-    """One output stream: how attached clients know it, and where its lines go."""
+    """An output stream: its message kind for attached clients, and its log stream."""
 
     kind: int
     stream: crilog.Stream
@@ -214,7 +214,7 @@ class _Shim:
             self._poller.watch(descriptor, select.POLLIN, partial(self._copy, descriptor))
 
     def _throttle(self) -> None:
-        """Take no output while somebody attached is behind."""
+        """Pause reading output while an attached client is behind."""
         self._attachments.drop_silent()
         if self._attachments.full == self._throttled:
             return
@@ -243,7 +243,7 @@ class _Shim:
         try:
             data = os.read(descriptor, _READ_SIZE_BYTES)
         except OSError as error:
-            if error.errno != errno.EIO:  # which is the end of a terminal
+            if error.errno != errno.EIO:  # EIO means that the terminal was closed.
                 raise
             data = b""
         output = self._outputs[descriptor]
@@ -257,7 +257,7 @@ class _Shim:
         os.close(descriptor)
 
     def _reap(self) -> None:
-        """Collect every child that ended, the adopted orphans too."""
+        """Reap all exited children, including adopted orphans."""
         with contextlib.suppress(ChildProcessError):
             while True:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -292,7 +292,7 @@ class _Shim:
         return [pid for pid in found if pid > 0]
 
     def _drain(self) -> None:
-        """The rest of the output, also to those attached: within limits of time."""
+        """Deliver the remaining output to the log and to attached clients, with a timeout."""
         deadline = time.monotonic() + _DRAIN_TIMEOUT_S
         while self._outputs and (left := deadline - time.monotonic()) > 0:
             self._poller.run_once(min(left * 1000, _STEP_MS))

@@ -1,4 +1,4 @@
-"""Terminals: made where the container's own /dev is in sight, and taken by its process."""
+"""Creates a pseudo-terminal in the container's own /dev and attaches its process to it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def new(root: int) -> tuple[int, int]:
 
 
 def take(slave: int) -> None:
-    """Make it the controlling terminal and the standard streams of this (session's) process."""
+    """Make `slave` the controlling terminal and the standard streams of this process."""
     fcntl.ioctl(slave, termios.TIOCSCTTY, 0)
     for descriptor in (0, 1, 2):
         os.dup2(slave, descriptor)

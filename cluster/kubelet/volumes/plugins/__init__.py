@@ -1,1 +1,1 @@
-"""One plugin for each kind of volume: see `volumes.plugin.Plugin`."""
+"""One plugin per kind of volume. See `volumes.plugin.Plugin`."""

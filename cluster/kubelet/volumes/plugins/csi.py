@@ -1,4 +1,4 @@
-"""Volumes of CSI drivers: staged once for the node, published for each pod."""
+"""CSI volumes, which are staged once per node and published for each pod."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
 _ONE_NODE = "ReadWriteOnceWithFSType"
 _MAY_GO_ON = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUSTED", "ABORTED")
-"""Errors after which the driver may still be at work."""
+"""The errors after which the driver's operation may still be in progress."""
 _RESOURCE_EXHAUSTED = 8
-"""gRPC's code for a node that can have no more volumes."""
+"""gRPC's code for a node that has reached its volume limit."""
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
 
 
@@ -44,17 +44,17 @@ class Csi:
         facts: CsiFacts,
         node: Callable[[], Object],
     ) -> None:
-        """`node`: our Node as it is now."""
+        """`node` returns the current Node."""
         self._data_dir, self._client, self._node = data_dir, client, node
         self._drivers, self._facts = drivers, facts
         self._give_groups: set[str] = set()
-        """The drivers that give volumes to a pod's fsGroup themselves."""
+        """The drivers that apply a pod's fsGroup themselves."""
 
     def supports(self, wanted: VolumeSpec) -> bool:
         return wanted.source.get("csi") is not None
 
     def owns(self, wanted: VolumeSpec) -> bool:
-        """By the driver's fsGroupPolicy; the default is volumes of one node with a file system."""
+        """Apply the driver's fsGroupPolicy. The default is ReadWriteOnce volumes with an fsType."""
         csi = wanted.source["csi"]
         if csi["driver"] in self._give_groups:
             return False
@@ -65,7 +65,7 @@ class Csi:
         return bool({"ReadWriteOnce", "ReadWriteOncePod"} & {*modes} and csi.get("fsType"))
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        """Requires the driver: without it nothing could be undone."""
+        """Plan a mount. The driver must be registered, or the mount could not be undone."""
         if not self._facts.are_known:
             raise NotReady("the CSIDrivers of the cluster are not known yet")
         csi, uid = wanted.source["csi"], wanted.pod["metadata"]["uid"]
@@ -127,7 +127,7 @@ class Csi:
             raise NotReady(str(error)) from error
 
     async def _attached(self, placed: MountedVolume) -> dict[str, str]:
-        """What the attacher has to tell the node. Raises NotReady while it is not attached."""
+        """Return the attachment's publish context. Raises NotReady until it is attached."""
         node = self._node()
         name = csi_names.attachment_name(
             placed.details["driver"], placed.details["handle"], node["metadata"]["name"]
@@ -201,7 +201,7 @@ class Csi:
         await driver.call(request)
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
-        """Raises OSError while the driver is not there or does not do it."""
+        """Unpublish and unstage a volume. Raises OSError while the driver is missing or fails."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 
@@ -253,7 +253,7 @@ class Csi:
             ) from error
 
     async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
-        """(capacity, available, used) in bytes, as the driver has it; None if it does not say."""
+        """Return the driver's (capacity, available, used) in bytes, or None if it has none."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 

@@ -1,4 +1,4 @@
-"""What CSI drivers get beside the volume: facts about the pod, tokens, Secrets."""
+"""Builds the pod information, tokens and Secrets that CSI drivers receive with a volume."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PREFIX = "csi.storage.k8s.io/"
 
 
 class CsiFacts:
-    """`objects`: the CSIDrivers of the cluster, which say what a driver wants to know."""
+    """`objects` holds the CSIDriver objects, which say what each driver needs."""
 
     def __init__(self, client: Client, objects: Informer, tokens: Tokens) -> None:
         self._client, self._objects, self._tokens = client, objects, tokens
@@ -24,16 +24,16 @@ class CsiFacts:
         return self._objects.has_synced
 
     def spec(self, driver: str) -> Object:
-        """Of its CSIDriver."""
+        """Return the spec of a driver's CSIDriver object."""
         spec: Object = (self._objects.get(driver) or {}).get("spec") or {}
         return spec
 
     def ask_again_s(self, driver: str) -> float | None:
-        """How often its node service is to be asked what the node can have; None: once."""
+        """Return how often to refresh a driver's volume limit, or None for never."""
         return self.spec(driver).get("nodeAllocatableUpdatePeriodSeconds") or None
 
     async def for_publishing(self, wanted: VolumeSpec) -> tuple[dict[str, str], dict[str, str]]:
-        """(volume context, secrets)"""
+        """Return the volume context and the secrets for NodePublishVolume."""
         csi = wanted.source["csi"]
         context = {**(csi.get("volumeAttributes") or {}), **self._of_pod(wanted)}
         secrets = await self.secrets(csi.get("nodePublishSecretRef"), wanted)
@@ -55,7 +55,7 @@ class CsiFacts:
         }
 
     async def _of_account(self, wanted: VolumeSpec) -> dict[str, str]:
-        """Tokens for the audiences that the driver speaks to in the pod's name."""
+        """Return service account tokens for the audiences that the driver requests."""
         found = {}
         for each in self.spec(wanted.source["csi"]["driver"]).get("tokenRequests") or ():
             audience = each.get("audience") or ""

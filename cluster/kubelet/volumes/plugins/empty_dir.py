@@ -1,4 +1,4 @@
-"""emptyDir: a folder that lives as long as the pod; in memory, a tmpfs of its size limit."""
+"""emptyDir: a directory with the pod's lifetime, or a size-limited tmpfs for medium Memory."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ class EmptyDir:
             os.makedirs(placed.path)
             os.chmod(placed.path, 0o777)
         in_memory = wanted.source["emptyDir"].get("medium") == "Memory"
-        # Without root it is a folder all the same: what is in it does not outlive the pod either.
+        # Without root it stays a directory, which is still deleted with the pod.
         if in_memory and os.geteuid() == 0 and not mounting.is_mounted(placed.path):
             size = self._size_bytes(wanted)
             await asyncio.to_thread(mounting.tmpfs, placed.path, size)
 
     def _size_bytes(self, wanted: VolumeSpec) -> int | None:
-        """The least of its own limit, the pod's memory and the node's; None: half of memory."""
+        """Return the smallest of its limit, the pod's memory and the node's; None for default."""
         sizes = [wanted.source["emptyDir"].get("sizeLimit"), self._allocatable.get("memory")]
         found = [quantity.value(size) for size in sizes if size and quantity.value(size) > 0]
         return min([*found, *_memory_limits(wanted.pod)], default=None)
@@ -59,7 +59,7 @@ class EmptyDir:
 
 
 def _memory_limits(pod: Object) -> list[int]:
-    """The sum of the containers' limits, if each of them has one."""
+    """Return the sum of the containers' memory limits, if all of them have one."""
     limits: list[Any] = [
         ((container.get("resources") or {}).get("limits") or {}).get("memory")
         for container in pod["spec"].get("containers") or ()

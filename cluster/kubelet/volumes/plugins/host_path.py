@@ -1,4 +1,4 @@
-"""hostPath (of pods and of PersistentVolumes) and local volumes: what is on the node already."""
+"""hostPath and local volumes, which use existing paths on the node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 
 
 class HostPath:
-    """Nothing of it is ours: it is neither owned by a group nor removed."""
+    """hostPath. Its files are not ours, so fsGroup is not applied and nothing is removed."""
 
     name = "kubernetes.io/host-path"
 
@@ -39,7 +39,7 @@ class HostPath:
         _check(placed.path, wanted.source["hostPath"].get("type") or "")
         for name, folder in placed.inside.items():
             os.makedirs(folder, mode=0o755, exist_ok=True)
-            with contextlib.suppress(OSError):  # who is not root may not have it here
+            with contextlib.suppress(OSError):  # May be denied on a node without root.
                 os.makedirs(os.path.join(placed.path, name), mode=0o755, exist_ok=True)
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
@@ -50,9 +50,9 @@ class HostPath:
 
 
 class Local:
-    """The PersistentVolume's `local` path: a folder, or a block device. It has to be there.
+    """A PersistentVolume's `local` path, which must be an existing directory or block device.
 
-    A device whose volumeMode is Filesystem is mounted for each pod, in the pod's own folder.
+    A device with volumeMode Filesystem is mounted separately in each pod's directory.
     """
 
     name = "kubernetes.io/local-volume"
@@ -106,7 +106,7 @@ def _is_device(path: str) -> bool:
 
 
 def _check(path: str, kind: str) -> None:
-    """hostPath types: what must be there, or is made. Without a type runtimes make a folder."""
+    """Check or create a path by its hostPath type. Without a type, a directory is created."""
     if kind == "DirectoryOrCreate" or (not kind and not os.path.lexists(path)):
         os.makedirs(path, mode=0o755, exist_ok=True)
     if kind == "FileOrCreate" and not os.path.exists(path):

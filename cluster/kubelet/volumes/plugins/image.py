@@ -1,8 +1,7 @@
-"""Image volumes: the files of an image, read-only, from the node's own store.
+"""Image volumes: an image's files, mounted read-only from the node's own store.
 
-The image is kept for as long as the volume stands, by a lock (see `images.roots`); after a restart
-of the kubelet `set_up` takes it again. Where there is no root, and so no bind mount, the folder is
-a link to the image's.
+A lock keeps the image while the volume is mounted (see `images.roots`), and `set_up` takes it again
+after a kubelet restart. Without root there are no bind mounts, so the volume is a link.
 """
 
 from __future__ import annotations

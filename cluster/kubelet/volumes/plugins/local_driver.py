@@ -1,4 +1,4 @@
-"""The embedded provisioner `raykube.io/local`: volumes that this node makes and removes itself."""
+"""The node side of the built-in provisioner `raykube.io/local`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class LocalDriver:
     name = local_volumes.DRIVER
 
     def __init__(self, store: LocalStore, announce: Callable[[str], Awaitable[None]]) -> None:
-        """`announce` returns once the API knows that this node holds the volume."""
+        """`announce` returns once the Node object lists the volume."""
         self._store = store
         self._announce = announce
 

@@ -1,7 +1,7 @@
-"""NFS: mounted once for each pod by the node's own mount.nfs.
+"""NFS volumes, mounted once per pod with the node's mount.nfs.
 
-Whatever would touch a file of the server goes through `cluster.nfs`: the kubelet lives on when the
-server does not answer.
+All access to the server's files goes through `cluster.nfs`, so an unresponsive server cannot block
+the kubelet.
 """
 
 from __future__ import annotations

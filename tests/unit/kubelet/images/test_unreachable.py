@@ -291,5 +291,5 @@ def test_tls_goes_through_a_proxy_unread(made: Any, store: ImageStore, tmp_path:
 def test_a_proxy_that_finds_no_way_is_no_way(store: ImageStore) -> None:
     with tunnel("") as proxy:
         error = asyncio.run(unreachable(through(store, proxy), "registry.test/app:1"))
-        assert "answered 503 when asked for registry.test" in str(error)
+        assert "returned 503 for registry.test" in str(error)
         assert error.instead == HOST_IMAGE
