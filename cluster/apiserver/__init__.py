@@ -1,6 +1,5 @@
-"""The API server: HTTPS in, objects of `cluster.storage` out.
+"""The API server, which serves the objects in `cluster.storage` over HTTPS.
 
-Belongs here: HTTP, routing, who may do what, discovery, what each verb means on the wire.
-Does not: how objects are kept (`cluster.storage`), what an object may look like
-(`cluster.machinery`), and anything that a controller does.
+This package handles HTTP, routing, access control, discovery and the wire semantics of each verb.
+Persistence is in `cluster.storage`, and object schemas and validation in `cluster.machinery`.
 """

@@ -1,4 +1,4 @@
-"""From a request to an answer: who asks, may they, what for, and what went wrong."""
+"""The request pipeline: authentication, authorization, dispatch and error handling."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from cluster.machinery.customresources.kind import CustomKind
 from cluster.storage import offload
 
 MAX_WARNING_CHARS, MAX_WARNINGS_CHARS = 256, 4096
-"""Of one warning, once all of them together are longer than the second number."""
+"""Each warning is truncated to the first length once all together exceed the second."""
 Page = Callable[[Request], Response | Awaitable[Response | None] | None]
 Handler = Callable[[Call], Awaitable[Response | None]]
 
@@ -84,21 +84,21 @@ HANDLERS: dict[tuple[str, str], Handler] = {
     },
 }
 CONNECTS = frozenset({"attach", "exec", "portforward", "proxy"})
-"""Subresources that pass a connection on. They may go on for hours, so nothing limits them."""
+"""The subresources that proxy a connection. They may run for hours and have no timeout."""
 STREAMING = frozenset({("", "watch"), ("log", "get")})
 CONNECTED = CONNECTS | {"log"}
-"""Subresources whose answers go on, whoever serves them."""
+"""The subresources with long-running responses, on any server."""
 ON_COLLECTIONS = frozenset({"list", "create", "deletecollection"})
 BINDINGS = "v1/bindings"
 PODS = "v1/pods"
 DESCRIPTIONS = ("/api", "/openapi")
-"""Paths that tell what is served."""
+"""The discovery and OpenAPI paths."""
 ALWAYS = ("/livez", "/readyz", "/healthz", "/metrics", "/version")
-"""Paths that are answered before the server knows any object."""
+"""The paths that are served before the caches have synced."""
 
 
 class Question(Protocol):
-    """A resource that is answered at once: a review, a status that is made up."""
+    """A virtual resource, such as a review, whose response is computed and never stored."""
 
     def has(self, target: Target) -> bool: ...
 
@@ -106,8 +106,11 @@ class Question(Protocol):
 
 
 class App:
-    """`pages` answer paths that are not resources, each None for what is not theirs; `questions`
-    are resources that are never kept."""
+    """Handles requests.
+
+    `pages` serve non-resource paths, and return None for other paths. `questions` are the virtual
+    resources.
+    """
 
     def __init__(
         self,
@@ -124,7 +127,7 @@ class App:
         self._deadlines = deadlines.Deadlines(context.seams.clock)
 
     async def handle(self, request: Request) -> Response | None:
-        """Never raises, except for cancellation."""
+        """Handle a request. Every error becomes a response."""
         with offload.Scope() as scope:
             return await self._handle(request, scope)
 
@@ -153,7 +156,7 @@ class App:
     def _count(
         self, request: Request, target: Target | None, code: int, duration_s: float, gave_up: bool
     ) -> None:
-        """What another server serves is counted there."""
+        """Record a request's metrics, unless another server served it."""
         served = self._context.served.get(target.resource_key) if target else None
         if served is None and self._aggregation.forwards(request.path):
             return
@@ -181,7 +184,7 @@ class App:
     async def _turn(
         self, request: Request, target: Target | None, asked: attributes.Attributes
     ) -> Ticket:
-        """Wait for the request's turn, and note for how long. Raises Overloaded."""
+        """Wait for priority and fairness, and record the wait. Raises Overloaded."""
         clock = self._context.seams.clock
         began_s = clock.now()
         try:
@@ -190,7 +193,7 @@ class App:
             request.waits_s.append(clock.now() - began_s)
 
     def _width(self, target: Target | None) -> int:
-        """The seats of priority and fairness that a request takes: more for long lists."""
+        """Return the number of seats that a request takes. Long lists take more."""
         if target is None or target.verb not in ("list", "watch", "deletecollection"):
             return 1
         served = self._context.served.get(target.resource_key)
@@ -216,7 +219,7 @@ class App:
     async def _permitted(
         self, request: Request, target: Target | None, scope: offload.Scope
     ) -> tuple[User, attributes.Attributes]:
-        """Who asks, or whom they act as; 401 or 403 if they may not."""
+        """Authenticate, impersonate and authorize. Raises a 401 or 403."""
         security = self._security
         started_s = self._context.seams.clock.now()
         user = await self._identified(request, target)
@@ -245,14 +248,14 @@ class App:
             raise
 
     async def _note(self, request: Request, asked: attributes.Attributes) -> None:
-        """Begin to audit the request, if there is an audit log and it wants it."""
+        """Start auditing the request if the audit policy covers it."""
         auditor = self._security.auditor
         request.audit = None if auditor is None else auditor.begin(request, asked)
         if request.audit is not None:
             await request.audit.settled()
 
     async def _page(self, request: Request) -> Response:
-        deadlines.allowed_s(request)  # refuses what is no duration, as for all other requests
+        deadlines.allowed_s(request)  # Rejects an invalid timeout, as for all other requests.
         for page in self._pages:
             response = page(request)
             if isinstance(response, Awaitable):
@@ -296,7 +299,7 @@ class App:
         ticket: Ticket,
         service: ApiService,
     ) -> Response | None:
-        """Another server answers. What may go on for hours has no limit of time."""
+        """Forward a request to another server, without a timeout if it is long-running."""
         forward = self._aggregation.forward
         below = "" if target is None else target.subresource.partition("/")[0]
         watching = target is not None and target.verb == "watch"
@@ -309,7 +312,7 @@ class App:
         return await self._deadlines.within(deadlines.allowed_s(request), answer)
 
     async def find(self, target: Target) -> tuple[Handler, ServedResource]:
-        """404 for what does not exist, 405 for what cannot be done to it."""
+        """Return the handler and the resource. Raises a 404, or a 405 for an unsupported verb."""
         if target.resource_key == BINDINGS and not target.name and target.verb == "create":
             return binding.bind, self._context.find(PODS)
         served = await self._context.catalogue.find(target.resource_key)
@@ -337,7 +340,7 @@ class App:
         return not target.subresource or served.resource.subresource(target.subresource) is not None
 
     def _placed(self, served: ServedResource, target: Target) -> bool:
-        """Whether the path has the name and the namespace that the verb needs."""
+        """Whether the path has the name and the namespace that the verb requires."""
         if target.subresource or target.verb == "watch":
             return True
         if (target.verb in ON_COLLECTIONS) == bool(target.name):
@@ -372,14 +375,14 @@ def _finished(request: Request, response: Response) -> Response:
 
 
 def _starting() -> status.ApiError:
-    """Neither rights nor objects are known yet: nothing that is said now would be true."""
+    """Return the 503 for a server that knows neither permissions nor objects yet."""
     error = status.service_unavailable("the server is starting")
     error.status["details"] = {"retryAfterSeconds": errors.RETRY_AFTER_S}
     return error
 
 
 def _leave_with_stream(request: Request, ticket: Ticket) -> None:
-    """A watch holds its seats until its answer begins."""
+    """Release a watch's seats once its response starts."""
     opened = request.open_stream
 
     def open_stream(status: int, headers: Headers) -> Stream:
@@ -390,7 +393,7 @@ def _leave_with_stream(request: Request, ticket: Ticket) -> None:
 
 
 def _shortened(texts: Sequence[str]) -> Iterator[str]:
-    """Ready for a header. If they are too long together, each is cut and the last are left out."""
+    """Format warnings as headers. If they are too long in total, truncate and drop some."""
     too_long, written = sum(map(len, texts)) > MAX_WARNINGS_CHARS, 0
     for text in texts:
         if written >= MAX_WARNINGS_CHARS:
@@ -406,7 +409,7 @@ def _quoted(text: str) -> str:
 
 
 def _fenced(served: ServedResource, request: Request) -> ServedResource:
-    """The resource for a leader's request: writes fail once the term that it names is over."""
+    """Fence a leader's request, so that its writes fail once the named term is over."""
     named = request.headers.get(fencing.HEADER.lower())
     if named is None:
         return served

@@ -1,4 +1,4 @@
-"""Request bodies: from bytes in three encodings to an object that its schema allows."""
+"""Decodes request bodies in JSON, YAML or protobuf, and checks them against their schema."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CEL_GROUPS = (
 
 
 class Unfit(Exception):
-    """An object is not what its kind allows; the message is that of Go's decoder."""
+    """An object does not match its kind's schema. The message is that of Go's decoder."""
 
 
 async def account(request: Request) -> None:
@@ -39,7 +39,7 @@ async def account(request: Request) -> None:
 
 
 def field_validation(request: Request) -> str:
-    """The mode that the client asks for; Warn is the default since 1.27."""
+    """Return the requested fieldValidation mode. The default is Warn, as since 1.27."""
     mode = request.parameter("fieldValidation") or WARN
     if mode not in (IGNORE, WARN, STRICT):
         cause = status.Cause(
@@ -52,9 +52,9 @@ def field_validation(request: Request) -> str:
 
 
 def read(request: Request, api_version: str, kind: str, form: Kind | None = None) -> Object:
-    """The body as an object of this kind, checked, pruned and with defaults filled in.
+    """Decode the body as this kind, then check, prune and default it.
 
-    `form` describes kinds that are not in the tables.
+    `form` describes a kind that is not built in.
     """
     media_type = body_type(request.headers.get("content-type", ""))
     if media_type == PROTOBUF and form is not None:
@@ -72,7 +72,7 @@ def read(request: Request, api_version: str, kind: str, form: Kind | None = None
 
 
 def decode(body: bytes, media_type: str, kind: str) -> Object:
-    """Bytes to an object; 400 if they are malformed or there are none."""
+    """Decode a body. Raises a 400 if it is malformed or empty."""
     if not body:
         raise status.bad_request(f"the request body is empty (must be of type {kind})")
     try:
@@ -85,10 +85,9 @@ def decode(body: bytes, media_type: str, kind: str) -> Object:
 
 
 def require_kind(obj: Object, api_version: str, kind: str) -> None:
-    """400 if the object says that it is something else than the path serves.
+    """Raise a 400 if the object's kind or apiVersion differs from the path's.
 
-    What it leaves out is what the path says, as upstream's decoder has it; the Python client
-    sends objects without either.
+    As in upstream's decoder, missing ones default to the path's. The Python client omits both.
     """
     for field, expected in (("kind", kind), ("apiVersion", api_version)):
         if obj.get(field) in (None, ""):
@@ -133,7 +132,7 @@ def conform(
 def _conform_parts(
     request: Request, obj: Object, doubles: list[str], parts: frozenset[str]
 ) -> None:
-    """What follows from several fields is still filled in for the whole object."""
+    """Check only these fields. Defaults that depend on several fields use the whole object."""
     looked_at = {*parts, "kind", "apiVersion"}
     part = {name: value for name, value in obj.items() if name in looked_at}
     omitempty.drop(part, checked(request, part, doubles).merge_type, looked_at)
@@ -175,14 +174,13 @@ def require_name(obj: Object, name: str) -> None:
 
 
 def _without_managers(obj: Object) -> Any:
-    """Takes managedFields out: field management checks them, and they are as large as the rest."""
+    """Remove and return managedFields, which are large and are checked by field management."""
     metadata = obj.get("metadata")
     return metadata.pop("managedFields", None) if isinstance(metadata, dict) else None
 
 
 def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None = None) -> Kind:
-    """Types checked, unknown fields reported as the client wants and dropped; the kind. Raises
-    Unfit."""
+    """Check types, report and drop unknown fields, and return the kind. Raises Unfit."""
     form = typed(obj, form)
     unknown = form.unknown_fields(obj)
     report(request, [*unknown, *doubles])
@@ -191,7 +189,7 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
 
 
 def typed(obj: Object, form: Kind | None = None) -> Kind:
-    """The kind of an object whose values are of the right types. Raises Unfit."""
+    """Check an object's value types and return its kind. Raises Unfit."""
     api_version, kind = obj["apiVersion"], obj["kind"]
     form = form or kinds.built_in(api_version, kind)
     if form is None:
@@ -203,7 +201,7 @@ def typed(obj: Object, form: Kind | None = None) -> Kind:
 
 
 def report(request: Request, findings: list[str]) -> None:
-    """Strict: Unfit with all of them; Warn: a warning header for each; Ignore: nothing."""
+    """Report findings: Strict raises Unfit, Warn adds warnings, and Ignore does nothing."""
     if not findings:
         return
     mode = field_validation(request)
@@ -214,7 +212,7 @@ def report(request: Request, findings: list[str]) -> None:
 
 
 def duplicates(request: Request, media_type: str, obj: Object) -> list[str]:
-    """Fields that the text of `obj` has twice in one place; protobuf has no such thing."""
+    """Return the duplicate fields in the body's text. Protobuf cannot have any."""
     if media_type == PROTOBUF or field_validation(request) == IGNORE:
         return []
     if media_type == JSON or request.body.lstrip()[:1] == b"{":

@@ -1,5 +1,4 @@
-"""What every cluster has from the start: namespaces, the Services of the API and of the name
-server, priority classes."""
+"""Creates a cluster's initial objects: namespaces, built-in Services and priority classes."""
 
 from __future__ import annotations
 
@@ -33,8 +32,10 @@ async def ensure(
     cidr: str,
     name_servers: Sequence[str] = (),
 ) -> None:
-    """Create what is missing; several servers may do this at once. `cidr`: of all Services, one
-    of each IP family; so are the addresses of `name_servers`."""
+    """Create the missing objects. Several servers may do this concurrently.
+
+    `cidr` and `name_servers` have one entry per IP family.
+    """
     for name in NAMESPACES:
         await _ensure(served["v1/namespaces"], {"metadata": {"name": name}})
     await _ensure_network(served["networking.k8s.io/v1/servicecidrs"], cidr)
@@ -47,15 +48,15 @@ async def ensure(
 
 
 async def _ensure_name_server(served: ServedResource, addresses: Sequence[str]) -> None:
-    """For programs that look for it: `resolver kube-dns.kube-system.svc.cluster.local` of nginx."""
+    """Create the kube-dns Service, which configurations such as nginx's `resolver` name."""
     try:
         await _ensure(served, _name_server(addresses))
-    except ApiError as error:  # in a cluster from before it, a Service may have the address
-        log.warning("there is no Service %s: %s", DNS_SERVICE, error)
+    except ApiError as error:  # In an older cluster, another Service may have the address.
+        log.warning("failed to create the Service %s: %s", DNS_SERVICE, error)
 
 
 async def _ensure_network(served: ServedResource, cidr: str) -> None:
-    """Ready from the start: the Service of the API has an address before any controller runs."""
+    """Create the default ServiceCIDR as ready, since it is used before any controller runs."""
     await _ensure(
         served, {"metadata": {"name": DEFAULT}, "spec": {"cidrs": ip_families.each(cidr)}}
     )
@@ -90,7 +91,7 @@ async def _ensure(served: ServedResource, obj: dict[str, Any]) -> None:
 
 
 def _name_server(addresses: Sequence[str]) -> dict[str, Any]:
-    """Nodes answer at its addresses themselves, so no proxy is to carry its traffic."""
+    """Build the kube-dns Service. Nodes serve its addresses directly, so proxies ignore it."""
     labels = {
         "k8s-app": DNS_SERVICE,
         "kubernetes.io/cluster-service": "true",

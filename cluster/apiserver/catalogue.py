@@ -1,6 +1,6 @@
-"""Which resources this server serves: the built-in ones, and custom ones that come and go.
+"""The catalogue of served resources, both built-in and custom.
 
-It joins both for everything that asks what there is: requests, discovery, OpenAPI, metrics.
+Requests, discovery, OpenAPI and metrics all use it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Source = Callable[[str], Awaitable[None]]
 
 
 class Catalogue:
-    """By key, "v1/pods". `generation` changes whenever what is served does."""
+    """The resources by key, such as "v1/pods". `generation` changes whenever they do."""
 
     def __init__(self) -> None:
         self._served: dict[str, ServedResource] = {}
@@ -27,21 +27,21 @@ class Catalogue:
 
     @property
     def served(self) -> Mapping[str, ServedResource]:
-        """What is served now; the mapping itself stays the same."""
+        """A live mapping of the served resources."""
         return self._served
 
     @property
     def resources(self) -> tuple[Resource, ...]:
-        """In the order in which they came; last those that are asked and never kept."""
+        """All resources in the order of registration, followed by the virtual ones."""
         return (*(each.resource for each in self._served.values()), *self._questions)
 
     def ask(self, questions: Sequence[Resource]) -> None:
-        """Resources that are answered at once: reviews."""
+        """Register the virtual resources, such as reviews."""
         self._questions = tuple(questions)
         self._changed()
 
     def put(self, source: str, served: Sequence[ServedResource]) -> None:
-        """What one source (a CustomResourceDefinition, say) serves from now on; maybe nothing."""
+        """Set the resources that one source, such as a CRD, serves. The list may be empty."""
         for key in self._sources.pop(source, ()):
             self._served.pop(key, None)
         keys = {_key(each.resource): each for each in served}
@@ -52,17 +52,17 @@ class Catalogue:
 
     @property
     def storage_versions(self) -> dict[str, str]:
-        """The apiVersions in which custom resources are stored, by group resource."""
+        """Return the storage apiVersion of each custom resource, by group resource."""
         found = self._served.values()
         return {each.resource.group_resource: each.stored_as for each in found if each.stored_as}
 
     def custom(self, resource: Resource) -> bool:
-        """Whether it came by a definition."""
+        """Whether a resource is defined by a CRD."""
         served = self._served.get(_key(resource))
         return served is not None and served.schema is not None
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """Call `listener` whenever what is served changes."""
+        """Call `listener` whenever the served resources change."""
         self._listeners.append(listener)
 
     def _changed(self) -> None:
@@ -71,18 +71,20 @@ class Catalogue:
             listener()
 
     def follow(self, catch_up: Source, settled: Callable[[], Awaitable[None]]) -> None:
-        """`catch_up(key)` is awaited before a resource is said not to exist, and `settled()`
-        before it is told what there is.
+        """Register the hooks that prevent stale results.
+
+        `catch_up(key)` is awaited before a resource is reported missing, and `settled()` before
+        discovery.
         """
         self._catch_up, self._settled = catch_up, settled
 
     async def settled(self) -> None:
-        """Wait until everything that this server has heard of is served."""
+        """Wait until all CRDs that this server has seen are served."""
         if self._settled is not None:
             await self._settled()
 
     async def find(self, key: str) -> ServedResource | None:
-        """The resource, although this server may not have heard of it yet; None if none is."""
+        """Return a resource, catching up with the store if it is unknown, or None."""
         served = self._served.get(key)
         if served is None and self._catch_up is not None:
             await self._catch_up(key)

@@ -1,7 +1,7 @@
-"""`kube-public/cluster-info`: where the cluster is and whom to believe, for whoever joins it.
+"""Publishes `kube-public/cluster-info`, the cluster's address and CA for joining nodes.
 
-A kubeconfig without a user, which everybody may read, as kubeadm makes it; the bootstrap signer
-adds the signatures of tokens.
+As with kubeadm, it is a world-readable kubeconfig without a user. The bootstrap signer adds the
+token signatures.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NAMESPACE, NAME, KEY = "kube-public", "cluster-info", "kubeconfig"
 
 
 async def ensure(served: ServedResource, settings: ApiServerSettings) -> None:
-    """`served`: ConfigMaps. Nothing without `cluster_info`, the URL for strangers."""
+    """Write the ConfigMap, if the `cluster_info` setting gives a public URL."""
     if not settings.cluster_info:
         return
     wanted = kubeconfig(settings.cluster_info, Path(settings.tls["ca"]).read_bytes())

@@ -1,4 +1,4 @@
-"""Long answers are compressed for clients that take it, as kubectl and Go's clients do."""
+"""Compresses large responses for clients that accept gzip, such as kubectl and client-go."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from cluster.http.messages import Request, Response
 
 LEAST_BYTES = 128 * 1024
 LEVEL = 1
-"""The quickest."""
+"""The fastest level."""
 _aside = ThreadPoolExecutor(1, "compression")
 
 
 async def compressed(request: Request, response: Response) -> Response:
-    """In a thread: other requests go on meanwhile."""
+    """Compress a response in a thread, so that other requests continue."""
     if response.size_bytes <= LEAST_BYTES or response.passed_on or not _accepts(request):
         return response
     loop = asyncio.get_running_loop()

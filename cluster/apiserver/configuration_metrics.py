@@ -1,4 +1,4 @@
-"""Metrics of what is configured by files and fetched from issuers, under kube-apiserver's names."""
+"""Metrics for configuration file reloads and issuer key fetches, under kube-apiserver's names."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ KEYS = "apiserver_authentication_jwt_authenticator_jwks_fetch_last"
 
 
 def lines(server: str, files: Iterable[FollowedFile], issuers: Iterable[JwtIssuer]) -> list[str]:
-    """`server`: its name, which is told as a digest like all that could be private."""
+    """Return the metrics. The `server` name is hashed, like all potentially private values."""
     told = [*issuers]
     return [
         *(line for file in files if file.subject for line in _of_file(server, file)),

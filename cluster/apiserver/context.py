@@ -1,4 +1,4 @@
-"""What handlers get: the parts of the running server, and the request."""
+"""The context that handlers receive: the server's components and the request."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ if TYPE_CHECKING:
 class ServedResource:
     """Everything about one served resource.
 
-    `form`, `printer` and `schema` (its OpenAPI v3 schema) are None where the tables have them;
-    `warning` is told to whoever uses the resource; `versions` are its types, by which fields
-    are managed; `stored_as` is the apiVersion in the store, where the tables do not have it.
+    `form`, `printer`, `schema` (OpenAPI v3) and `stored_as` (the storage apiVersion) are unset for
+    built-in resources, which use the tables. `warning` is sent to every client that uses the
+    resource. `versions` holds the types for field management.
     """
 
     resource: Resource
@@ -59,12 +59,12 @@ class ServedResource:
 
 
 class Watches(set["Session"]):
-    """Those that are open."""
+    """The open watches."""
 
 
 @dataclass(frozen=True)
 class Context:
-    """`draining` is set when the server is about to stop; `issuer` signs accounts' tokens."""
+    """The server's components. `draining` is set at shutdown, and `issuer` signs tokens."""
 
     seams: Seams
     catalogue: Catalogue
@@ -79,20 +79,17 @@ class Context:
 
     @property
     def served(self) -> Mapping[str, ServedResource]:
-        """What is served, by "v1/pods"."""
+        """The served resources by key, such as "v1/pods"."""
         return self.catalogue.served
 
     def find(self, key: str) -> ServedResource:
-        """A built-in resource; KeyError for what is not served."""
+        """Return a built-in resource. Raises KeyError if it is not served."""
         return self.served[key]
 
 
 @dataclass(slots=True)
 class Call:
-    """One resource request on its way through a handler.
-
-    `namespace` is that of the objects asked for: "" for cluster-scoped resources.
-    """
+    """One resource request. `namespace` is "" for cluster-scoped resources."""
 
     context: Context
     request: Request
@@ -112,9 +109,9 @@ class Call:
         return dry_run(self.request.query.get("dryRun") or [])
 
     def encoder(self, printer: Printer | None = None, typed: bool = False) -> ResponseEncoder:
-        """How to answer; 406 if the client accepts nothing that can be given.
+        """Return the response encoder. Raises a 406 if no acceptable format is available.
 
-        `typed`: the answer is of a built-in type, whatever the resource is.
+        `typed` means that the response is a built-in type regardless of the resource.
         """
         messages = TYPED if typed or self.served.form is None else CUSTOM
         accept = self.request.headers.get("accept", "")
@@ -126,24 +123,24 @@ class Call:
         )
 
     async def read_body(self) -> Object:
-        """The body as an object of this resource: checked, pruned, with defaults."""
+        """Decode the body as this resource, checked, pruned and defaulted."""
         resource = self.resource
         return await offload.compute(
             bodies.read, self.request, resource.api_version, resource.kind, self.served.form
         )
 
     async def admit(self, operation: Operation, new: Object | None, old: Object | None) -> None:
-        """Run the mutating phase of admission over a write."""
+        """Run mutating admission on a write."""
         await self.context.admission.mutate(self._review(operation, new, old))
         if new is not None:
             bodies.deduplicate_owners(self.request, new, " after mutating admission happens")
 
     async def connect(self, options: Object) -> None:
-        """Both phases for a connection that is to be made; nothing is stored."""
+        """Run both admission phases for a connection."""
         await self.context.admission.run(self._review("connect", options, None))
 
     async def validate(self, operation: Operation, new: Object | None, old: Object | None) -> None:
-        """Run the validating phase over what is about to be stored, then warn of it."""
+        """Run validating admission on the final object, and add its warnings."""
         review = self._review(operation, new, old)
         await self.context.admission.validate(review)
         if new and not self.target.subresource:
@@ -151,7 +148,7 @@ class Call:
                 review.warn(text)
 
     async def update(self, change: Change, *, leaves_old: bool = False) -> Written:
-        """Change the object that the path names, or a subresource of it."""
+        """Update the object or subresource that the path names."""
         return await self.registry.update(
             self.namespace,
             self.target.name,
@@ -163,7 +160,7 @@ class Call:
         )
 
     def validator(self, operation: Operation) -> Validator:
-        """For a registry: the validating phase, which comes after the kind's own rules."""
+        """Return validating admission as a callback, which a registry runs after its own rules."""
         return lambda new, old: self.validate(operation, new, old)
 
     def _review(self, operation: Operation, new: Object | None, old: Object | None) -> Review:
@@ -187,7 +184,7 @@ class Call:
         )
 
     def _options(self, operation: Operation, dry_run: bool) -> Object:
-        """The options of the request, in the form that webhooks are told."""
+        """Build the request's options object for webhooks."""
         if operation == "connect":
             return {}
         found: Object = {
@@ -203,7 +200,7 @@ class Call:
 
 
 def dry_run(values: list[str]) -> bool:
-    """`dryRun=All`; 422 for any other value."""
+    """Parse `dryRun`. Raises a 422 for any value other than All."""
     if not values or values == [""]:
         return False
     if set(values) != {"All"}:

@@ -1,4 +1,4 @@
-"""How long a request may take, unless it is one that goes on."""
+"""Timeouts for requests that are not long-running."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class Deadlines:
-    """Ends what takes too long. Requests share a timer: nearly all end long before it does."""
+    """Cancels overdue requests. They share one timer, since nearly all finish long before it."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -27,7 +27,7 @@ class Deadlines:
         self._timer_s = math.inf
 
     async def within(self, seconds: float, work: Awaitable[T]) -> T:
-        """Await it in this task. Raises TimeoutError, as `asyncio.timeout` does."""
+        """Await `work` in this task. Raises TimeoutError like `asyncio.timeout`."""
         task = asyncio.current_task()
         assert task is not None
         due_s = self._due_s[task] = self._clock.now() + seconds
@@ -59,10 +59,7 @@ class Deadlines:
 
 
 def allowed_s(request: Request) -> float:
-    """What the parameter `timeout` asks for (a duration of Go), REQUEST_TIMEOUT_S at most.
-
-    400 for what is no duration.
-    """
+    """Return the `timeout` parameter, capped at REQUEST_TIMEOUT_S. Raises a 400 if invalid."""
     text = request.parameter("timeout")
     if not text:
         return REQUEST_TIMEOUT_S

@@ -1,7 +1,7 @@
-"""What types and fields are for, as `kubectl explain` shows it.
+"""The descriptions of types and fields that `kubectl explain` shows.
 
-The schema tables have no prose. The models of `lightkube-models`, which upstream's documents are
-made into, have it in their docstrings: their files are read, never imported.
+The schema tables contain no prose. It comes from the docstrings of `lightkube-models`, which are
+generated from upstream's documents. Those files are parsed as text and never imported.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _PARAMETERS = "**parameters**"
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """Of a type and, by their names in JSON, of its fields."""
+    """The description of a type, and of its fields by JSON name."""
 
     text: str = ""
     fields: Mapping[str, str] = field(default_factory=dict)
@@ -31,14 +31,14 @@ NOTHING = Description()
 
 
 class Descriptions:
-    """Texts of the types of the API."""
+    """Loads the descriptions of API types on demand."""
 
     def __init__(self, folder: Path | None = None) -> None:
         self._folder = folder or _installed()
         self._known: dict[str, Mapping[str, Description]] = {}
 
     def of(self, type_name: str) -> Description:
-        """`type_name` as in the tables: "k8s.io.api.core.v1.Pod"."""
+        """Return a type's description by its table name, such as "k8s.io.api.core.v1.Pod"."""
         *_, group, version, kind = type_name.split(".")
         module = f"{group}_{version}.py"
         if module not in self._known:
@@ -54,7 +54,7 @@ def _installed() -> Path:
 
 
 def _read(module: Path) -> Mapping[str, Description]:
-    """By kind; nothing of a module that is not there."""
+    """Parse a module's descriptions by kind, or return none if it does not exist."""
     if not module.is_file():
         return {}
     return {kind: _parse(text) for kind, text in _CLASS.findall(module.read_text(encoding="utf-8"))}
@@ -69,6 +69,6 @@ def _parse(docstring: str) -> Description:
 
 
 def _joined(text: str) -> str:
-    """Without the line ends that only keep lines short."""
+    """Unwrap the lines of each paragraph."""
     paragraphs = re.split(r"\n\s*\n", text.strip())
     return "\n\n".join(" ".join(paragraph.split()) for paragraph in paragraphs)

@@ -1,7 +1,7 @@
-"""Answers in the three encodings. JSON is what is stored, so only the other two cost each reader.
+"""Encodes responses as JSON, YAML or protobuf. Objects are stored as JSON, so that is free.
 
-Protobuf on a watch is as upstream's raw stream: a frame is its length (4 bytes, big-endian) and a
-WatchEvent, whose object is an envelope of its own.
+A protobuf watch uses upstream's framing: a 4-byte big-endian length and a WatchEvent, whose object
+has its own envelope.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from cluster.machinery.meta import Object
 
 
 def encode(obj: Object, encoding: str) -> bytes:
-    """One object or list; BadRequest if it has no protobuf form and that is asked for."""
+    """Encode an object or list. Raises BadRequest if it has no protobuf form."""
     if encoding == PROTOBUF:
         return partial.encode(obj) if partial.is_partial(obj) else protobuf.encode(obj)
     if encoding == YAML and not limits.indents_excessively(obj):
@@ -23,14 +23,13 @@ def encode(obj: Object, encoding: str) -> bytes:
 
 
 def event(type_: str, obj: Object, encoding: str) -> bytes:
-    """One event of a watch, as a chunk."""
+    """Encode one watch event as an HTTP chunk."""
     if encoding == PROTOBUF:
         return chunk(protobuf.watch_frame(type_, encode(obj, PROTOBUF)))
     return chunk(json_codec.encode({"type": type_, "object": obj}) + b"\n")
 
 
 def reply(request: Request, code: int, obj: Object) -> Response:
-    """A Status or another object that is made for this answer. It is never refused: what it
-    tells of has happened."""
+    """Respond with a Status or a similar object. It never fails with a 406, as the work is done."""
     encoding = plain_encoding(request.headers.get("accept", ""))
     return Response(code, encode(obj, encoding), encoding)

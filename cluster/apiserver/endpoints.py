@@ -1,4 +1,4 @@
-"""Where a Service's ready endpoints are, as the slices in the watch cache say (pure)."""
+"""Reads a Service's ready endpoints from its EndpointSlices. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def slices_of(slices: ResourceCache, namespace: str, service: str) -> Iterator[E
 
 
 def ready(found: Object, port_name: str) -> Iterator[Address]:
-    """Those of one slice that serve this port; of an endpoint's addresses, all alike, the first."""
+    """Yield the first address of each ready endpoint in a slice that serves this port."""
     ports = [p["port"] for p in found.get("ports") or () if (p.get("name") or "") == port_name]
     for endpoint in found.get("endpoints") or ():
         conditions: dict[str, Any] = endpoint.get("conditions") or {}

@@ -1,4 +1,4 @@
-"""Every exception becomes a Status: what a client is told, and with which headers."""
+"""Converts exceptions to Status responses and their headers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REJECTED = "the server rejected our request due to an error in our request"
 
 
 def to_api_error(error: Exception) -> ApiError:
-    """The error as clients know it. An unknown outcome is a timeout, never a failure."""
+    """Convert an exception to an ApiError. An unknown outcome is always a timeout."""
     if isinstance(error, ApiError):
         return error
     if isinstance(error, machinery.PatchError):
@@ -50,7 +50,7 @@ def _store_error(error: store.StoreError) -> ApiError:
 
 
 def to_response(error: ApiError, request: Request) -> Response:
-    """The Status as an answer, with Retry-After where it says so."""
+    """Build the response for a Status, with Retry-After if it has a delay."""
     response = encodings.reply(request, error.code, error.status)
     if response.content_type == "application/json":
         response.body += b"\n"  # Clients put the body into messages, which their tests compare.

@@ -1,4 +1,4 @@
-"""Who writes: the manager of a request, and the managedFields that its write leaves behind."""
+"""Determines a request's field manager, and updates managedFields for its write."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MAX_NAME_CHARS = 128
 
 
 def name_of(request: Request) -> str:
-    """`fieldManager`, or the program that the user agent names first. 422 for a bad name."""
+    """Return `fieldManager`, or else the user agent's first name. Raises a 422 if invalid."""
     given = request.parameter("fieldManager")
     if not given:
         program = request.headers.get("user-agent", "").partition("/")[0]
@@ -29,7 +29,7 @@ def name_of(request: Request) -> str:
 
 
 def refused(reason: str, message: str, field: str) -> status.ApiError:
-    """422 for a parameter of the request."""
+    """Build a 422 for a request parameter."""
     cause = status.Cause(reason, message, field)
     return status.invalid("PatchOptions.meta.k8s.io", "", [cause])
 
@@ -47,9 +47,9 @@ def writer(call: Call) -> Writer:
 
 
 def track(call: Call, new: Object, old: Object | None) -> None:
-    """Give a new object (`old` is None) or a changed one its managedFields, in place.
+    """Update the managedFields of a new (`old` is None) or changed object in place.
 
-    Lists whose items have no keys cannot be tracked; validation decides whether they are allowed.
+    Lists whose items lack keys cannot be tracked. Validation decides whether they are allowed.
     """
     try:
         entries = apply.tracked(old, new, writer(call), call.served.versions)

@@ -1,4 +1,4 @@
-"""AdmissionReview v1: what a webhook is sent, and reading what it answers (pure)."""
+"""Builds AdmissionReview v1 requests for webhooks, and parses their responses. Pure."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ API_VERSION, KIND = "admission.k8s.io/v1", "AdmissionReview"
 
 
 class BadAnswer(Exception):
-    """The webhook has answered something that is no answer; the message is for the user."""
+    """A webhook's response is invalid. The message is shown to the user."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """`status` is a Status, or None; `patch` the operations of a JSON patch."""
+    """A webhook's response. `status` is a Status or None, and `patch` a JSON patch."""
 
     allowed: bool
     status: Object | None = None
@@ -33,7 +33,7 @@ class Answer:
 
 
 def request(review: Review, shown: Shown, uid: str) -> Object:
-    """The review as a webhook that asks for this form is sent it."""
+    """Build the AdmissionReview in the version that a webhook asked for."""
     asked = {
         "uid": uid,
         **request_of(review, shown.form),
@@ -44,7 +44,7 @@ def request(review: Review, shown: Shown, uid: str) -> Object:
 
 
 def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> Answer:
-    """Raises BadAnswer."""
+    """Parse a webhook's response. Raises BadAnswer."""
     kind = (answer.get("apiVersion"), answer.get("kind"))
     if kind != (API_VERSION, KIND):
         raise BadAnswer(
@@ -84,7 +84,7 @@ def _patch(response: Mapping[str, Any]) -> list[Object]:
 
 
 def refusal(webhook: str, given: Object | None) -> status.ApiError:
-    """The webhook's own status, with its name, and a code and reason that are refusals."""
+    """Build the error for a denial from the webhook's status, its name and an error code."""
     found = dict(given or {})
     code = found.get("code") or 0
     by = f'admission webhook "{webhook}" denied the request'

@@ -1,6 +1,6 @@
-"""Who may approve and sign certificate requests, and what may not be asked for at all.
+"""Checks who may approve and sign certificate requests, and which subjects are forbidden.
 
-Upstream's CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
+These are upstream's CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ DECISIONS = ("Approved", "Denied")
 
 
 def _about(review: Review, subresource: str) -> tuple[Object, Object] | None:
-    """(new, old) of an update of a request's part."""
+    """Return (new, old) if this updates the given subresource of a request."""
     resource = (review.resource.group, review.resource.plural, review.subresource)
     if resource != (GROUP, PLURAL, subresource) or review.new is None or review.old is None:
         return None
@@ -31,7 +31,7 @@ def _about(review: Review, subresource: str) -> tuple[Object, Object] | None:
 
 
 def approval(authorizer: Authorizer) -> Plugin:
-    """`authorizer` is asked for `approve` on the signer."""
+    """Return the plugin that requires the `approve` verb on the signer."""
 
     async def admit(review: Review) -> None:
         found = _about(review, "approval")
@@ -42,7 +42,7 @@ def approval(authorizer: Authorizer) -> Plugin:
 
 
 def signing(authorizer: Authorizer) -> Plugin:
-    """`authorizer` is asked for `sign` on the signer."""
+    """Return the plugin that requires the `sign` verb on the signer."""
 
     async def admit(review: Review) -> None:
         found = _about(review, "status")
@@ -53,7 +53,7 @@ def signing(authorizer: Authorizer) -> Plugin:
 
 
 async def subject_restriction(review: Review) -> None:
-    """Nobody becomes an administrator by a request that somebody waves through."""
+    """Reject requests for system:masters, which a careless approval would grant."""
     new = review.creates(PLURAL, GROUP)
     if new is not None:
         _refuse_masters(review, new)
@@ -66,7 +66,7 @@ def _refuse_masters(review: Review, new: Object) -> None:
     try:
         request = x509.load_pem_x509_csr(base64.b64decode(spec.get("request") or ""))
     except ValueError:
-        return  # validation says so
+        return  # Validation reports it.
     groups = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     if any(group.value == MASTERS for group in groups):
         text = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
@@ -74,7 +74,7 @@ def _refuse_masters(review: Review, new: Object) -> None:
 
 
 async def _require(review: Review, authorizer: Authorizer, verb: str, old: Object) -> None:
-    """The verb on the signer, or on all signers of its domain."""
+    """Require a verb on the signer, or on all signers of its domain."""
     signer = str(old["spec"].get("signerName"))
     for name in (signer, f"{signer.partition('/')[0]}/*"):
         asked = Attributes(review.user, verb, "", GROUP, "v1", "signers", "", "", name)

@@ -1,4 +1,4 @@
-"""The chain itself: every write passes the mutating plugins, then the validating ones."""
+"""The admission chain. Every write passes the mutating plugins and then the validating ones."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ Operation = Literal["create", "update", "delete", "connect"]
 
 @dataclass(slots=True)
 class Rounds:
-    """What plugins that call others keep between the two rounds of the mutating phase.
+    """The reinvocation state of the mutating phase.
 
-    A plugin sets `again` when something outside has changed the object: the phase then runs a
-    second time, with `second` set. `kept` is theirs, by the name of the plugin.
+    A plugin sets `again` when a webhook or policy has changed the object. The phase then runs again
+    with `second` set. `kept` holds each plugin's own state by name.
     """
 
     second: bool = False
@@ -28,11 +28,10 @@ class Rounds:
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """One write. `new` is None for a deletion, `old` for a creation.
+    """One write. `new` is None for a deletion, and `old` for a creation.
 
-    `new` may be changed, in place, by mutating plugins. `options` are the request's, as in
-    CreateOptions and the like. What is put into `warnings` the client is told, and
-    `annotations` are for the audit log.
+    Mutating plugins may change `new` in place. `options` are the request's, as in CreateOptions.
+    `warnings` are sent to the client, and `annotations` to the audit log.
     """
 
     operation: Operation
@@ -49,17 +48,17 @@ class Review:
     annotations: dict[str, str] = field(default_factory=dict)
     rounds: Rounds = field(default_factory=Rounds)
     verb: str = ""
-    """Of the request: an update may be a patch."""
+    """The request's verb, since an update may come from a patch."""
     waits_s: list[float] = field(default_factory=list)
-    """How long webhooks have been waited for."""
+    """The time spent waiting for webhooks."""
 
     def warn(self, text: str) -> None:
-        """Tell the client, once."""
+        """Add a warning for the client, unless it is a duplicate."""
         if text not in self.warnings:
             self.warnings.append(text)
 
     def creates(self, plural: str, group: str = "") -> Object | None:
-        """The new object, if this creates one of these."""
+        """Return the new object if this write creates one of this resource, or None."""
         resource = self.resource
         if self.operation != "create" or self.subresource or resource.plural != plural:
             return None
@@ -71,7 +70,7 @@ REMEMBERED = 1024
 
 
 class About:
-    """A plugin that looks at these resources alone: writes of others do not call it."""
+    """Restricts a plugin to these resources."""
 
     def __init__(self, plugin: Plugin, *plurals: str) -> None:
         self._plugin, self._plurals = plugin, frozenset(plurals)
@@ -88,14 +87,14 @@ def _concerned(plugins: Sequence[Plugin], plural: str) -> tuple[Plugin, ...]:
 
 
 class Chain:
-    """Runs plugins in order; the first to raise ApiError refuses the write."""
+    """Runs plugins in order. The first ApiError rejects the write."""
 
     def __init__(self, mutating: Sequence[Plugin], validating: Sequence[Plugin] = ()) -> None:
         self._phases = tuple(mutating), tuple(validating)
         self._known: dict[str, tuple[Sequence[Plugin], Sequence[Plugin]]] = {}
 
     def _of(self, review: Review) -> tuple[Sequence[Plugin], Sequence[Plugin]]:
-        """The plugins of both phases that look at a resource."""
+        """Return the mutating and validating plugins for a resource."""
         plural = review.resource.plural
         found = self._known.get(plural)
         if found is None:
@@ -107,12 +106,12 @@ class Chain:
         return found
 
     async def run(self, review: Review) -> None:
-        """Both phases at once, for what is not stored."""
+        """Run both phases, for requests that are not stored."""
         await self.mutate(review)
         await self.validate(review)
 
     async def mutate(self, review: Review) -> None:
-        """Let plugins change the object; twice if one outside the server has done so."""
+        """Run the mutating phase, twice if a webhook or policy changed the object."""
         mutating, _ = self._of(review)
         for plugin in mutating:
             await plugin(review)
@@ -122,6 +121,6 @@ class Chain:
                 await plugin(review)
 
     async def validate(self, review: Review) -> None:
-        """Judge the object that will be stored: nothing changes it any more."""
+        """Run the validating phase on the final object."""
         for plugin in self._of(review)[1]:
             await plugin(review)

@@ -1,7 +1,7 @@
-"""Who may change the status of a ResourceClaim: schedulers allocate, drivers tell of devices.
+"""Authorizes ResourceClaim status changes: allocation by schedulers, devices by drivers.
 
-Permission for `resourceclaims/status` is not enough (upstream's
-DRAResourceClaimGranularStatusAuthorization).
+Permission for `resourceclaims/status` is not enough, as with upstream's
+DRAResourceClaimGranularStatusAuthorization.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ NODE_NAME = "authentication.kubernetes.io/node-name"
 
 
 def check(authorizer: Authorizer) -> Plugin:
-    """A validating plugin."""
+    """Return the validating plugin."""
 
     async def plugin(review: Review) -> None:
         changed = (review.resource.group, review.resource.plural, review.subresource)
@@ -54,7 +54,7 @@ async def _may_bind(
 async def _may_tell_devices(
     review: Review, authorizer: Authorizer, new: Object, old: Object, errors: ErrorList
 ) -> None:
-    """A driver's account on the node of the claim needs less than one anywhere."""
+    """Authorize device status changes. A driver on the claim's node needs fewer rights."""
     own = _node_of(new["allocation"]) and _node_of(new["allocation"]) == _node_of_user(review.user)
     prefixes = ("associated-node:", "arbitrary-node:") if own else ("arbitrary-node:",)
     verbs = [f"{prefix}{review.verb}" for prefix in prefixes]
@@ -67,14 +67,14 @@ async def _may_tell_devices(
 
 
 def changed_drivers(new: Iterable[Object], old: Iterable[Object]) -> set[str]:
-    """The drivers of entries that are new, gone or other than before."""
+    """Return the drivers of the entries that were added, removed or changed."""
     before, after = ({identity(each): each for each in entries} for entries in (old, new))
     keys = before.keys() | after.keys()
     return {key[0] for key in keys if before.get(key) != after.get(key)}
 
 
 async def _refused(authorizer: Authorizer, asked: list[Attributes]) -> str:
-    """Why none of these is allowed; "" if one is."""
+    """Return why none of these requests is allowed, or "" if one is."""
     reasons = []
     for each in asked:
         decision = await authorizer.decide(each)
@@ -94,7 +94,7 @@ def _attributes(
 
 
 def _node_of(allocation: Object) -> str:
-    """The only node on which the claim can be used; "" if there may be others."""
+    """Return the only node on which the claim can be used, or ""."""
     terms: Sequence[Object] = (allocation.get("nodeSelector") or {}).get("nodeSelectorTerms") or ()
     if len(terms) != 1 or terms[0].get("matchExpressions"):
         return ""
@@ -107,7 +107,7 @@ def _node_of(allocation: Object) -> str:
 
 
 def _node_of_user(user: User) -> str:
-    """Where the pod of a service account runs."""
+    """Return the node on which a service account's pod runs, or ""."""
     names = dict(user.extra).get(NODE_NAME) or ()
     is_account = user.name.startswith(account_users.PREFIX)
     return names[0] if is_account and len(names) == 1 else ""

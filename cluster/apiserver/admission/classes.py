@@ -1,5 +1,5 @@
-"""Classes that objects have without naming them: DefaultStorageClass, DefaultIngressClass,
-RuntimeClass, and PersistentVolumeClaimResize, which asks a class for permission.
+"""The plugins for classes: DefaultStorageClass, DefaultIngressClass, RuntimeClass and
+PersistentVolumeClaimResize.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def _annotations(obj: Object) -> dict[str, str]:
 
 
 def default_storage_class(classes: ListClasses) -> Plugin:
-    """A claim that says nothing about its class gets the default one; "" says: none."""
+    """Give the default class to a claim without one. An explicit "" means no class."""
 
     async def admit(review: Review) -> None:
         claim = review.creates("persistentvolumeclaims")
@@ -48,7 +48,7 @@ def default_ingress_class(classes: ListClasses) -> Plugin:
 
 
 def claim_resize(find: FindClass) -> Plugin:
-    """A claim grows only if its class lets it."""
+    """Allow a claim to grow only if its class allows expansion."""
 
     async def admit(review: Review) -> None:
         key = (review.resource.group, review.resource.plural, review.subresource)
@@ -75,7 +75,7 @@ def _size(claim: Object) -> int:
 
 
 def runtime_class(find: FindClass) -> Plugin:
-    """A pod's class says what it costs besides its containers, and where it can run."""
+    """Apply the overhead and scheduling constraints of a pod's RuntimeClass."""
 
     async def admit(review: Review) -> None:
         pod = review.creates("pods")

@@ -1,4 +1,4 @@
-"""The whole chain of a server, in upstream's order (AllOrderedPlugins)."""
+"""Builds a server's admission chain in upstream's order (AllOrderedPlugins)."""
 
 from __future__ import annotations
 
@@ -49,20 +49,20 @@ CLAIMS = "persistentvolumeclaims"
 
 @dataclass(frozen=True)
 class AdmissionDependencies:
-    """What plugins may use of the server."""
+    """The parts of the server that plugins may use."""
 
     seams: Seams
     catalogue: Catalogue
     security: Security
     webhooks: Callable[[WebhookIdentities], WebhookClient]
-    """A client for webhooks, which closes with the server."""
+    """Creates a webhook client that is closed with the server."""
 
     def cache(self, key: str) -> ResourceCache:
-        """The watch cache of a built-in resource."""
+        """Return the watch cache of a built-in resource."""
         return self.catalogue.served[key].registry.cache
 
     def list(self, key: str, namespace: str = "") -> Sequence[Object]:
-        """All objects of a built-in resource, or those of a namespace, as the cache knows them."""
+        """List a built-in resource from the cache, optionally in one namespace."""
         cache = self.cache(key)
         if not len(cache):
             return ()
@@ -70,14 +70,14 @@ class AdmissionDependencies:
         return [entry.decode() for entry in cache.entries(prefix)]
 
     def finder(self, key: str) -> Callable[[str], Awaitable[Object | None]]:
-        """Finds an object without a namespace by its name."""
+        """Return a function that finds a cluster-scoped object by name."""
         return lambda name: self.security.lookup.find(key, "", name)
 
     async def find_namespace(self, name: str) -> Object | None:
         return await self.security.lookup.find("v1/namespaces", "", name)
 
     async def find_labels(self, namespace: str) -> Mapping[str, str]:
-        """Of a namespace; none if it does not exist."""
+        """Return a namespace's labels, or none if it does not exist."""
         cache = self.cache("v1/namespaces")
         entry = cache.get(keys.key(cache.resource, "", namespace))
         if entry is not None:
@@ -86,41 +86,41 @@ class AdmissionDependencies:
         return ((found or {}).get("metadata") or {}).get("labels") or {}
 
     def node_labels(self, name: str) -> Mapping[str, str]:
-        """None if the cache does not know the node."""
+        """Return a node's labels from the cache, or none if it is not there."""
         cache = self.cache("v1/nodes")
         entry = cache.get(keys.key(cache.resource, "", name))
         return {} if entry is None else entry.labels
 
     @property
     def versions(self) -> Versions:
-        """In which versions writes can be shown."""
+        """The converter that presents writes in other versions."""
         return Versions(self.catalogue, self.find_namespace)
 
     def served(self, resource: Resource) -> tuple[Kind | None, apply.Versions]:
-        """How objects of a resource are checked, and merged."""
+        """Return a resource's validation rules and its merge schema."""
         served = self.catalogue.served.get(f"{resource.api_version}/{resource.plural}")
         return self.find_form(resource), apply.BUILTIN if served is None else served.versions
 
     def find_kind(self, api_version: str, kind: str) -> Resource | None:
-        """What is served under a kind."""
+        """Return the served resource of a kind, or None."""
         found = (r for r in self.catalogue.resources if r.api_version == api_version)
         return next((r for r in found if r.kind == kind), None)
 
     def find_form(self, resource: Resource) -> Kind | None:
-        """How bodies of a resource are checked; None for one that is gone."""
+        """Return a resource's validation rules, or None if it is no longer served."""
         served = self.catalogue.served.get(f"{resource.api_version}/{resource.plural}")
         form = None if served is None else served.form
         return form or kinds.built_in(resource.api_version, resource.kind)
 
 
 Named = tuple[str, Plugin]
-"""Plugins without a name are rules of their resources: they cannot be turned off."""
+"""A plugin without a name is a rule of its resource and cannot be disabled."""
 
 
 def chain(
     dependencies: AdmissionDependencies, usual: Mapping[str, Plugin], selection: Selection
 ) -> Chain:
-    """`usual`: the plugins that need little of the server; `selection`: which of all run."""
+    """Build the chain. `usual` holds the simple plugins, and `selection` those enabled."""
     limits = LimitRanger(lambda namespace: dependencies.list("v1/limitranges", namespace))
     on_nodes = PodsOnNodes(dependencies.finder("v1/nodes"), dependencies.node_labels)
     selectors = NodeSelectors(dependencies.find_namespace, selection.of("PodNodeSelector"))
@@ -179,7 +179,7 @@ def _chosen(named: Sequence[Named], selection: Selection) -> list[Plugin]:
 
 
 def _parts(dependencies: AdmissionDependencies, selection: Selection, plugin: str) -> Parts:
-    """Each of the two may be somebody else to its webhooks."""
+    """Build a webhook plugin's dependencies. Each plugin has its own credentials."""
     identities = WebhookIdentities(selection.of(plugin))
     return Parts(
         dependencies.seams,
@@ -191,7 +191,7 @@ def _parts(dependencies: AdmissionDependencies, selection: Selection, plugin: st
 
 
 def _configured(dependencies: AdmissionDependencies, selection: Selection) -> list[Named]:
-    """Those that cannot be without a configuration. Raises ValueError for one that is wrong."""
+    """Build the plugins that require a configuration. Raises ValueError if it is invalid."""
     found: list[Named] = []
     if (name := "EventRateLimit") in selection.names:
         found.append((name, EventLimits(dependencies.seams.clock, selection.of(name))))
@@ -225,7 +225,7 @@ def _pod_security(dependencies: AdmissionDependencies, selection: Selection) -> 
 
 
 def _validating(dependencies: AdmissionDependencies) -> list[Named]:
-    """Those that look at what will be stored, but for webhooks."""
+    """Build the validating plugins other than webhooks."""
     authorizer = dependencies.security.authorizer
     requests = certificates.PLURAL
     owners = owner_references.plugin(authorizer, dependencies.find_kind)
@@ -250,7 +250,7 @@ def _validating(dependencies: AdmissionDependencies) -> list[Named]:
 
 
 def _policy_parts(dependencies: AdmissionDependencies, kind: str) -> policies.Parts:
-    """`kind`: mutating or validating."""
+    """Build a policy plugin's dependencies. `kind` is mutating or validating."""
     return policies.Parts(
         dependencies.cache(f"{REGISTRATION}/{kind}admissionpolicies"),
         dependencies.cache(f"{REGISTRATION}/{kind}admissionpolicybindings"),

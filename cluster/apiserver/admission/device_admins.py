@@ -1,7 +1,7 @@
-"""Access to devices for administration: only in namespaces that are labelled for it.
+"""Allows admin access to devices only in namespaces that are labelled for it.
 
-Such a claim gets devices that belong to others, so not everybody who may make claims may have it
-(upstream's DRAAdminAccess; it is a rule of the resources, no plugin that can be turned off).
+Such a claim gets devices that other claims hold, so the right to create claims is not enough. This
+is upstream's DRAAdminAccess, a rule of the resources that cannot be disabled.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from cluster.machinery.validation.field import ErrorList
 
 LABEL = "resource.kubernetes.io/admin-access"
 FindLabels = Callable[[str], Awaitable[Mapping[str, str]]]
-"""The labels of a namespace."""
+"""Returns the labels of a namespace."""
 PATHS = {
     "resourceclaims": ("spec", "devices"),
     "resourceclaimtemplates": ("spec", "spec", "devices"),
 }
-"""What is asked for never changes, so only creations are looked at."""
+"""Requests are immutable, so only creations are checked."""
 
 
 def check(find_labels: FindLabels) -> Plugin:
-    """A validating plugin."""
+    """Return the validating plugin."""
 
     async def plugin(review: Review) -> None:
         path = PATHS.get(review.resource.plural)
@@ -46,7 +46,7 @@ def check(find_labels: FindLabels) -> Plugin:
 
 
 def _asked(obj: Object, path: tuple[str, ...]) -> list[int]:
-    """Numbers of the requests for it."""
+    """Return the indexes of the requests with adminAccess."""
     found: Any = obj
     for part in path:
         found = found.get(part) or {}

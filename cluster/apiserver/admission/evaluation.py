@@ -1,4 +1,4 @@
-"""CEL in admission: what expressions may refer to, and evaluating them for one write."""
+"""CEL in admission: the available variables, and the evaluation of expressions for a write."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ from cluster.machinery.meta import Object
 from cluster.storage import offload
 
 CALL_BUDGET = 1_000_000.0
-"""Of one evaluation of one expression."""
+"""The cost limit for one evaluation of one expression."""
 POLICY_BUDGET = 10_000_000.0
-"""Of all the expressions of one policy for one write."""
+"""The cost limit for all expressions of one policy on one write."""
 CONDITIONS_BUDGET = 2_500_000.0
-"""Of all the match conditions of one webhook or policy."""
+"""The cost limit for all match conditions of one webhook or policy."""
 MAX_QUESTIONS = 32
-"""How many different ones an expression may ask of the authorizer: its cost allows fewer."""
+"""The limit of distinct authorizer checks per expression. The cost limit allows fewer."""
 
 
 @dataclass(frozen=True)
 class Expression:
-    """A compiled expression, or why there is none: that is told when it is needed."""
+    """A compiled expression, or a compile error that is reported when it is evaluated."""
 
     source: str
     program: Program | None
@@ -53,7 +53,7 @@ def compiled(
     wanted: Sequence[Type] = (types.BOOL,),
     structs: Mapping[str, Type] | None = None,
 ) -> Expression:
-    """`wanted`: the types that it may have, besides dyn."""
+    """Compile an expression. `wanted` lists its allowed result types besides dyn."""
     try:
         program = Environment({**USUAL, **(more or {})}, structs or {}, ADMISSION).compile(source)
     except CompileError as error:
@@ -67,7 +67,7 @@ def compiled(
 
 
 class _Shared(Lazy):
-    """A variable that remembers its value for the expressions that come later."""
+    """A lazy variable that caches its value for later expressions."""
 
     __slots__ = ("_name", "_variables")
 
@@ -86,14 +86,14 @@ class _Shared(Lazy):
 
 
 class _Unanswered(Exception):
-    """The authorizer has to be asked first."""
+    """The evaluation needs an authorizer decision that has not been made yet."""
 
     def __init__(self, query: asking.Query) -> None:
         self.query = query
 
 
 class _Attempt:
-    """Evaluates a program; `meter` then tells what it has cost."""
+    """Evaluates a program. `meter` then holds its cost."""
 
     def __init__(self, program: Program, variables: Mapping[str, Any], limit: float) -> None:
         self._program, self._variables, self._limit = program, variables, limit
@@ -105,12 +105,12 @@ class _Attempt:
 
 
 class Evaluation:
-    """The variables of one write, and the answers of the authorizer, which are asked once."""
+    """The variables of one write, and the cached decisions of the authorizer."""
 
     def __init__(
         self, review: Review, authorizer: Authorizer, shown: Shown | None = None, **more: Any
     ) -> None:
-        """`shown`: the write in another version than its own."""
+        """`shown` is the write converted to another version."""
         self._review, self._authorizer = review, authorizer
         shown = shown or Shown(review.resource, review.new, review.old)
         self._answers: dict[asking.Query, asking.Decision] = {}
@@ -131,13 +131,13 @@ class Evaluation:
         }
 
     def define(self, variables: Sequence[tuple[str, Expression]]) -> None:
-        """Variables of a policy: evaluated when they are first asked for, once for all."""
+        """Define a policy's variables. Each is evaluated once, on first use."""
         for name, expression in variables:
             if expression.program is not None:
                 self.variables[name] = _Shared(expression.program, name, self.variables)
 
     async def value(self, expression: Expression, budget: Meter) -> Any:
-        """Raises CelError. Evaluated anew whenever the authorizer has had to be asked."""
+        """Evaluate an expression, again after each new authorizer check. Raises CelError."""
         if expression.program is None:
             raise CelError(expression.error)
         left = min(CALL_BUDGET, max(budget.left, 0))
@@ -183,7 +183,7 @@ class Evaluation:
 
 
 def request_of(review: Review, form: Any) -> Object:
-    """The write as an AdmissionRequest, without uid and objects; `form`: the version shown."""
+    """Build the AdmissionRequest in the version `form`, without its UID and objects."""
     own = review.resource
     sub = own.subresource(review.subresource) if review.subresource else None
     shown = {"group": form.group, "version": form.version, "kind": form.kind}
@@ -212,12 +212,12 @@ def request_of(review: Review, form: Any) -> Object:
 
 @dataclass(frozen=True)
 class Conditions:
-    """matchConditions: all must hold; the first that does not decides, an error only else."""
+    """matchConditions. All must hold, and a false condition takes precedence over an error."""
 
     named: Sequence[tuple[str, Expression]]
 
     async def hold(self, evaluation: Evaluation) -> bool:
-        """Raises CelError if an expression fails and no other says no."""
+        """Evaluate the conditions. Raises CelError if one fails and none is false."""
         budget, failures = Meter(CONDITIONS_BUDGET), []
         for _, expression in self.named:
             try:
@@ -231,7 +231,7 @@ class Conditions:
 
 
 def conditions(raw: Mapping[str, Any], more: Mapping[str, Type] | None = None) -> Conditions:
-    """From the `matchConditions` of a webhook or policy."""
+    """Compile the `matchConditions` of a webhook or policy."""
     found = raw.get("matchConditions") or ()
     return Conditions(
         [(each["name"], compiled(each["expression"].strip(), more)) for each in found]

@@ -1,7 +1,7 @@
-"""EventRateLimit: events (core/v1) per second, of the server, a namespace, a user or an object.
+"""EventRateLimit: limits core/v1 events per server, namespace, user or object.
 
-Configuration of eventratelimit.admission.k8s.io/v1alpha1: `limits`, each with a `type` (Server,
-Namespace, User, SourceAndObject), `qps`, `burst` and `cacheSize` (how many keys are remembered).
+Its configuration (eventratelimit.admission.k8s.io/v1alpha1) has `limits`, each with a `type`
+(Server, Namespace, User, SourceAndObject), `qps`, `burst` and `cacheSize` (the number of keys).
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ KEYS: Mapping[str, Callable[[Review], Hashable]] = {
 
 
 class EventLimits:
-    """An admission plugin of the validating phase."""
+    """A validating plugin."""
 
     def __init__(self, clock: Clock, config: Mapping[str, Any]) -> None:
-        """Raises ValueError for a configuration without limits, or of types that there are not."""
+        """Raises ValueError for a configuration without limits or with unknown types."""
         limits = config.get("limits") or ()
         if not limits:
             raise ValueError("EventRateLimit: the configuration has no limits")
@@ -53,7 +53,7 @@ class EventLimits:
 
 
 class _Limit:
-    """What one entry of `limits` allows."""
+    """One entry of `limits`."""
 
     def __init__(self, clock: Clock, config: Mapping[str, Any]) -> None:
         self._type = str(config.get("type"))

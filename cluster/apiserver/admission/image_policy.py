@@ -1,4 +1,4 @@
-"""ImagePolicyWebhook: a server outside says which images may run (imagepolicy.k8s.io/v1alpha1)."""
+"""ImagePolicyWebhook: an external server decides which images may run."""
 
 from __future__ import annotations
 
@@ -20,12 +20,14 @@ PARTS = ("initContainers", "containers", "ephemeralContainers")
 
 
 class ImagePolicy:
-    """An admission plugin of the validating phase. Configuration: `imagePolicy` with
-    kubeConfigFile, allowTTL and denyTTL (s, how long answers are remembered)
-    and defaultAllow (what holds without an answer)."""
+    """A validating plugin for imagepolicy.k8s.io/v1alpha1.
+
+    Its configuration is `imagePolicy`, with kubeConfigFile, allowTTL and denyTTL (how many seconds
+    decisions are cached), and defaultAllow (the decision without a response).
+    """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises ValueError without a kubeConfigFile, OSError if it cannot be read."""
+        """Raises ValueError without a kubeConfigFile, or OSError if it cannot be read."""
         found = config.get("imagePolicy") or {}
         if not found.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: the configuration has no kubeConfigFile")
@@ -34,7 +36,7 @@ class ImagePolicy:
         self._ttl_s = {True: _ttl_s(found, "allowTTL"), False: _ttl_s(found, "denyTTL")}
         self._open = bool(found.get("defaultAllow"))
         self._known: OrderedDict[bytes, tuple[float, Object]] = OrderedDict()
-        """Answers by question, and until when they hold."""
+        """The cached decisions and their expiry times, by request."""
 
     async def __call__(self, review: Review) -> None:
         pod = _asking(review)
@@ -54,7 +56,7 @@ class ImagePolicy:
             raise status.forbidden(review.resource, review.name, text)
 
     async def _ask(self, asked: Object) -> Object:
-        """The `status` that comes back. Raises RemoteError."""
+        """Send a review and return its `status`. Raises RemoteError."""
         key, now_s = json_codec.encode(asked), self._clock.now()
         until_s, answer = self._known.get(key, (0.0, {}))
         if now_s < until_s:
@@ -72,14 +74,14 @@ def _ttl_s(found: Mapping[str, Any], name: str) -> float:
 
 
 def _asking(review: Review) -> Object | None:
-    """The pod, if it may have images that nobody has judged yet."""
+    """Return the pod if this write may introduce new images, or None."""
     if (review.resource.group, review.resource.plural) != ("", "pods"):
         return None
     return review.new if review.subresource in ("", "ephemeralcontainers") else None
 
 
 def question(pod: Object, namespace: str) -> Object:
-    """An ImageReview."""
+    """Build an ImageReview."""
     containers = [each for part in PARTS for each in pod["spec"].get(part) or ()]
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     return {

@@ -1,4 +1,4 @@
-"""LimitRanger: what containers do not say is filled in, and what is out of bounds is refused."""
+"""LimitRanger: applies default requests and limits, and rejects values that are out of range."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from cluster.machinery.quota import pods
 from cluster.storage import offload
 
 ListRanges = Callable[[str], Sequence[Object]]
-"""The limit ranges of a namespace."""
+"""Returns the LimitRanges of a namespace."""
 ANNOTATION = "kubernetes.io/limit-ranger"
 Problems = Iterator[str]
 
 
 class LimitRanger:
-    """Two admission plugins: `default` is of the mutating phase, `check` of the validating one."""
+    """Two plugins: `default` is mutating and `check` is validating."""
 
     def __init__(self, ranges: ListRanges) -> None:
         self._ranges = ranges

@@ -1,4 +1,4 @@
-"""Which writes a registered webhook or policy is about: rules, scopes and selectors."""
+"""Matches writes against the rules, scopes and selectors of webhooks and policies."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ EXEMPT = frozenset(
         "mutatingadmissionpolicies", "mutatingadmissionpolicybindings",
     }
 )  # fmt: skip
-"""What nobody may intercept: a wrong registration could not be taken back."""
+"""The resources that are never intercepted, so that a bad registration can be removed."""
 
 
 def exempt(resource: Resource) -> bool:
@@ -29,7 +29,7 @@ def exempt(resource: Resource) -> bool:
 
 @dataclass(frozen=True)
 class Matcher:
-    """`rules` are RuleWithOperations, or NamedRuleWithOperations with resourceNames."""
+    """A matcher. `rules` are RuleWithOperations or NamedRuleWithOperations."""
 
     rules: Sequence[Mapping[str, Any]]
     excluded: Sequence[Mapping[str, Any]]
@@ -38,9 +38,9 @@ class Matcher:
     equivalent: bool
 
     async def match(self, review: Review, versions: Versions) -> Resource | None:
-        """The version of the review's resource that is asked for; None if it is not.
+        """Return the resource version that matches the write, or None.
 
-        Raises 404 if the namespace, whose labels are asked for, is not there.
+        Raises a 404 if the namespace's labels are needed and it does not exist.
         """
         if any(_rule(rule, review, review.resource) for rule in self.excluded):
             return None
@@ -50,7 +50,7 @@ class Matcher:
         return found if await self._namespaces(review, versions.find_namespace) else None
 
     def _resource(self, review: Review, versions: Versions) -> Resource | None:
-        """The version asked for; another one if none is, by the first rule that has one."""
+        """Return the request's own version if it matches, or else the first equivalent one."""
         if any(_rule(rule, review, review.resource) for rule in self.rules):
             return review.resource
         others = versions.equivalents(review.resource) if self.equivalent else ()
@@ -85,7 +85,7 @@ class Matcher:
 
 
 def matcher(raw: Mapping[str, Any], rules: str = "rules", excluded: str = "") -> Matcher:
-    """From a webhook, or from MatchResources with the names of its fields."""
+    """Build a matcher from a webhook, or from MatchResources with these field names."""
     return Matcher(
         raw.get(rules) or (),
         raw.get(excluded) or (),

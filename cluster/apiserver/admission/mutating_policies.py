@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicy: changes in CEL, by apply configurations or JSON patches."""
+"""MutatingAdmissionPolicy: mutations in CEL, as apply configurations or JSON patches."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from cluster.machinery.patch import json_patch
 from cluster.machinery.resources import Resource
 
 Served = Callable[[Resource], tuple[Kind | None, apply.Versions]]
-"""How objects of a resource are checked, and merged."""
+"""Returns a resource's validation rules and its merge schema."""
 PLUGIN = "MutatingAdmissionPolicy"
 OBJECT, PATCH = "Object", "JSONPatch"
 
 
 class _AnyField(dict[str, Type]):
-    """The fields of an object whose schema is not asked: what it cannot have is pruned later."""
+    """Accepts any field without consulting the schema. Unknown fields are pruned later."""
 
     def __bool__(self) -> bool:
         return True
@@ -41,7 +41,7 @@ class _AnyField(dict[str, Type]):
 
 
 class _Structs(dict[str, Type]):
-    """`Object{...}`, `Object.spec{...}` and so on, and `JSONPatch{...}`."""
+    """The types `Object{...}`, `Object.spec{...}` and so on, and `JSONPatch{...}`."""
 
     def __bool__(self) -> bool:
         return True
@@ -91,7 +91,7 @@ def _mutation(raw: Mapping[str, Any], known: Mapping[str, Type]) -> tuple[str, E
 
 
 class MutatingPolicies:
-    """An admission plugin."""
+    """The mutating plugin."""
 
     def __init__(self, parts: Parts, served: Served) -> None:
         self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policy))
@@ -117,7 +117,7 @@ class MutatingPolicies:
     async def _invoke(
         self, lazy: policies.LazyPolicy[Policy], binding: Binding, review: Review
     ) -> bool:
-        """Whether the object has been changed. 403 for a failure that may not be ignored."""
+        """Apply a policy and return whether it changed the object. Failures may raise a 403."""
         form = await lazy.matcher.match(review, self._versions)
         if form is None or await binding.matcher.match(review, self._versions) is None:
             return False
@@ -172,7 +172,7 @@ class MutatingPolicies:
 
 
 def _applied(config: Object, obj: Object, versions: apply.Versions) -> Object:
-    """Merged as server-side apply merges, but nobody becomes a manager of anything."""
+    """Merge like server-side apply, but without recording a field manager."""
     config |= {"apiVersion": obj["apiVersion"], "kind": obj["kind"]}
     metadata = config.setdefault("metadata", {})
     managed = obj["metadata"].get("managedFields")
@@ -189,7 +189,7 @@ def _applied(config: Object, obj: Object, versions: apply.Versions) -> Object:
 
 
 def _plain(value: Any) -> Any:
-    """CEL's values as JSON."""
+    """Convert a CEL value to JSON."""
     if isinstance(value, dict):
         return {str(key): _plain(each) for key, each in value.items()}
     if isinstance(value, list):
@@ -200,7 +200,7 @@ def _plain(value: Any) -> Any:
 
 
 def wrong(new: Object) -> Iterator[tuple[str, Expression]]:
-    """(path, expression) of everything that must compile."""
+    """Yield (path, expression) for every expression that must compile."""
     found = policy(new)
     for at, (_, expression) in enumerate(found.variables):
         yield f"spec.variables[{at}].expression", expression

@@ -1,7 +1,7 @@
-"""PodTolerationRestriction: what the pods of a namespace tolerate, and may tolerate at all.
+"""PodTolerationRestriction: the default and the allowed tolerations in a namespace.
 
-A namespace says so in two annotations, lists of tolerations in JSON; the configuration has the
-`default` and the `whitelist` for those that say nothing. After upstream's plugin of that name.
+A namespace sets them in two annotations, as JSON lists. For other namespaces, the configuration's
+`default` and `whitelist` apply. This follows upstream's plugin.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MEMORY_PRESSURE = {
 
 
 class NamespaceTolerations:
-    """Two admission plugins: `add` is of the mutating phase, `check` of the validating one."""
+    """Two plugins: `add` is mutating and `check` is validating."""
 
     def __init__(self, find_namespace: FindNamespace, config: Mapping[str, Any]) -> None:
         self._find_namespace = find_namespace
@@ -57,7 +57,7 @@ class NamespaceTolerations:
                 raise status.forbidden(review.resource, review.name, text)
 
     async def _of(self, review: Review, annotation: str) -> Sequence[Object]:
-        """What the namespace says, an empty list too; else what is configured."""
+        """Return the namespace's list, even if it is empty, or else the configured one."""
         namespace = await self._find_namespace(review.namespace) or {}
         text = ((namespace.get("metadata") or {}).get("annotations") or {}).get(annotation)
         if text is None:
@@ -79,7 +79,7 @@ def _written(review: Review) -> Object | None:
 
 
 def merged(tolerations: Sequence[Object]) -> list[Object]:
-    """Without those that another one of the list makes needless."""
+    """Remove the tolerations that another one in the list covers."""
     kept: list[Object] = []
     for number, each in enumerate(tolerations):
         later = tolerations[number + 1 :]
@@ -89,7 +89,7 @@ def merged(tolerations: Sequence[Object]) -> list[Object]:
 
 
 def covers(wider: Object, narrower: Object) -> bool:
-    """Whether `wider` tolerates all that `narrower` does, for as long."""
+    """Whether `wider` tolerates everything that `narrower` does, for at least as long."""
     if wider == narrower:
         return True
     key, operator = wider.get("key") or "", wider.get("operator") or "Equal"

@@ -1,4 +1,4 @@
-"""NamespaceExists and NamespaceAutoProvision: what is written to a namespace that is not there."""
+"""NamespaceExists and NamespaceAutoProvision, which handle writes to a missing namespace."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ Create = Callable[[Object], Awaitable[object]]
 
 
 class Namespaces:
-    """Two admission plugins: `provide` is of the mutating phase, `require` of the validating one.
+    """Two plugins: `provide` is mutating and `require` is validating.
 
-    (That nothing is created in a namespace that is not there is kept by the store's own guard;
-    these decide earlier: one by making it, one for changes too.)
+    The storage layer already prevents creating objects in a missing namespace. These plugins act
+    earlier: one creates the namespace, and the other also rejects updates.
     """
 
     def __init__(self, find: FindNamespace, create: Create) -> None:
         self._find, self._create = find, create
 
     async def provide(self, review: Review) -> None:
-        """A dry run makes nothing, and so may fail for want of the namespace."""
+        """Create a missing namespace. A dry run creates nothing and so may fail."""
         if review.operation != "create" or review.dry_run or await self._is_there(review):
             return
         try:

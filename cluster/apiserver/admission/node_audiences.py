@@ -1,7 +1,7 @@
-"""For whom a node may ask tokens: for those that the pod's own volumes are for.
+"""Restricts the token audiences that a node may request to those of the pod's volumes.
 
-Upstream's ServiceAccountNodeAudienceRestriction. An administrator may allow a node more: the verb
-`request-serviceaccounts-token-audience` on the audience, by the name of the service account.
+This is upstream's ServiceAccountNodeAudienceRestriction. To allow more, grant the node the verb
+`request-serviceaccounts-token-audience` on the audience, by service account name.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class NodeAudiences:
         self._lookup, self._authorizer = lookup, authorizer
 
     async def check(self, review: Review, pod: Object) -> None:
-        """Of a request for a token that is bound to the pod. Raises 403."""
+        """Check a request for a token that is bound to the pod. Raises a 403."""
         audiences = ((review.new or {}).get("spec") or {}).get("audiences") or []
         if len(audiences) > 1:
             text = "node may only request 0 or 1 audiences"
@@ -45,7 +45,7 @@ class NodeAudiences:
             raise status.forbidden(review.resource, review.name, text)
 
     async def _drivers(self, pod: Object) -> AsyncIterator[Object]:
-        """The CSI drivers of the pod's volumes."""
+        """Yield the CSIDrivers of the pod's volumes."""
         for volume in pod["spec"].get("volumes") or ():
             name = (volume.get("csi") or {}).get("driver") or await self._driver_of(pod, volume)
             key = "storage.k8s.io/v1/csidrivers"
@@ -54,7 +54,7 @@ class NodeAudiences:
                 yield driver
 
     async def _driver_of(self, pod: Object, volume: Object) -> str:
-        """Of a volume that is claimed; "" if it is not, or by another kind of volume."""
+        """Return the CSI driver behind a volume's claim, or ""."""
         named = (volume.get("persistentVolumeClaim") or {}).get("claimName", "")
         if not named and volume.get("ephemeral"):
             named = f"{pod['metadata']['name']}-{volume['name']}"

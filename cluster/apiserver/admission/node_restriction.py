@@ -1,4 +1,4 @@
-"""NodeRestriction: a node writes its own Node, its own pods' status, and its own leases."""
+"""NodeRestriction: a node may write only its own Node, its pods' status and its Leases."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ ALLOWED_LABELS = frozenset(
 
 
 class NodeRestriction:
-    """An admission plugin; it says nothing about users that are no nodes."""
+    """The plugin. It ignores users that are not nodes."""
 
     def __init__(self, lookup: Lookup, authorizer: Authorizer) -> None:
         self._lookup, self._audiences = lookup, NodeAudiences(lookup, authorizer)
@@ -118,7 +118,7 @@ def _refuse(review: Review, text: str) -> None:
 
 
 def _mirrors(review: Review, node: str) -> None:
-    """A node creates pods only to show what it runs on its own account."""
+    """Allow a node to create only mirror pods."""
     pod = review.new or {}
     spec, metadata = pod.get("spec") or {}, pod.get("metadata") or {}
     if MIRROR not in (metadata.get("annotations") or {}):
@@ -151,7 +151,7 @@ def _check_owners(review: Review, node: str, owners: list[Object]) -> None:
 
 
 def _references(spec: Object) -> list[str]:
-    """What of the API the pod would read, in plural."""
+    """Return the plural names of the API resources that a pod spec refers to."""
     found = {"resourceclaims"} if spec.get("resourceClaims") else set()
     for volume in spec.get("volumes") or ():
         sources = [volume, *((volume.get("projected") or {}).get("sources") or ())]
@@ -181,7 +181,7 @@ def _same_labels(review: Review, node: str) -> None:
 
 
 async def _claim(review: Review, node: str) -> None:
-    """Of a claim a node tells only how far it has grown."""
+    """Allow a node to change only the resize fields of a claim's status."""
     new, old = review.new, review.old
     if review.operation != "update" or new is None or old is None:
         _refuse(review, f'unexpected operation "{review.operation.upper()}"')
@@ -231,7 +231,7 @@ async def _node(review: Review, node: str) -> None:
 
 
 def _may_label(key: str, *, creating: bool) -> bool:
-    """Labels in Kubernetes's own name spaces are for administrators, but for a few."""
+    """Whether a node may set a label. Most in the Kubernetes domains are reserved."""
     prefix = key.partition("/")[0] if "/" in key else ""
     if prefix == OWN_PREFIX.rstrip("/") or prefix.endswith("." + OWN_PREFIX.rstrip("/")):
         return False

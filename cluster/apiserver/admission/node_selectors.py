@@ -1,8 +1,7 @@
-"""PodNodeSelector: the pods of a namespace run on the nodes that it is given.
+"""PodNodeSelector: restricts the pods of a namespace to certain nodes.
 
-A namespace says so in an annotation; the configuration (`podNodeSelectorPluginConfig`) has the
-default for those that do not (`clusterDefaultNodeSelector`), and by their names what may be
-selected in them at all.
+A namespace sets its selector in an annotation. The configuration (`podNodeSelectorPluginConfig`)
+has the default (`clusterDefaultNodeSelector`) and the allowed selectors by namespace.
 """
 
 from __future__ import annotations
@@ -20,10 +19,10 @@ DEFAULT = "clusterDefaultNodeSelector"
 
 
 class NodeSelectors:
-    """Two admission plugins: `set` is of the mutating phase, `check` of the validating one."""
+    """Two plugins: `set` is mutating and `check` is validating."""
 
     def __init__(self, find_namespace: FindNamespace, config: Mapping[str, Any]) -> None:
-        """Raises ValueError for selectors that are none."""
+        """Raises ValueError for an invalid selector."""
         self._find_namespace = find_namespace
         found = config.get("podNodeSelectorPluginConfig") or {}
         self._selectors = {name: parse(text) for name, text in found.items()}
@@ -62,7 +61,7 @@ class NodeSelectors:
 
 
 def parse(text: str) -> dict[str, str]:
-    """ "a=b, c=d". Raises ValueError."""
+    """Parse "a=b, c=d". Raises ValueError."""
     found = {}
     for part in filter(None, (each.strip() for each in str(text).split(","))):
         key, equals, value = part.partition("=")

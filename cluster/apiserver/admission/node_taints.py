@@ -1,6 +1,6 @@
-"""TaintNodesByCondition: nothing is scheduled to a new node before it has said that it is ready.
+"""TaintNodesByCondition: keeps pods off a new node until it reports that it is ready.
 
-The taint is taken away by the node lifecycle controller.
+The node lifecycle controller removes the taint.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ TAINT = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 
 
 async def not_ready(review: Review) -> None:
-    """An admission plugin."""
+    """Add the not-ready taint to a new node."""
     node = review.creates("nodes")
     if node is None:
         return

@@ -1,4 +1,4 @@
-"""Plugins that are off unless an administrator asks for them, small enough to share a page."""
+"""Small admission plugins that are disabled by default."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _containers(pod: Object | None) -> Iterator[Object]:
 
 
 async def always_pull_images(review: Review) -> None:
-    """AlwaysPullImages: who runs a private image has shown that they may read it."""
+    """AlwaysPullImages: force a pull, so that private images always need credentials."""
     pod = _written_pod(review, "ephemeralcontainers")
     if pod is None:
         return
@@ -37,7 +37,7 @@ async def always_pull_images(review: Review) -> None:
 
 
 async def extended_resource_toleration(review: Review) -> None:
-    """ExtendedResourceToleration: who asks for special hardware may run on its nodes."""
+    """ExtendedResourceToleration: tolerate the taints of the requested extended resources."""
     pod = _written_pod(review)
     if pod is None:
         return
@@ -55,7 +55,7 @@ async def extended_resource_toleration(review: Review) -> None:
 
 
 async def limit_hard_anti_affinity(review: Review) -> None:
-    """LimitPodHardAntiAffinityTopology: no pod can keep others out of a whole zone."""
+    """LimitPodHardAntiAffinityTopology: allow required anti-affinity only by host name."""
     pod = review.creates("pods")
     affinity = ((pod or {}).get("spec") or {}).get("affinity") or {}
     terms = (affinity.get("podAntiAffinity") or {}).get(
@@ -71,7 +71,7 @@ async def limit_hard_anti_affinity(review: Review) -> None:
 
 
 async def deny_external_ips(review: Review) -> None:
-    """DenyServiceExternalIPs: nobody takes traffic that is meant for an address outside."""
+    """DenyServiceExternalIPs: reject new external IPs, which could intercept traffic."""
     if (review.resource.group, review.resource.plural) != ("", "services") or review.subresource:
         return
     had = set(((review.old or {}).get("spec") or {}).get("externalIPs") or ())

@@ -1,7 +1,7 @@
-"""OwnerReferencesPermissionEnforcement: references delete objects, so they take permission.
+"""OwnerReferencesPermissionEnforcement: owner references can delete, so they need permission.
 
-Who changes an object's owners must be allowed to delete it, and who lets it hold up an owner's
-deletion must be allowed to do that to the owner.
+Changing an object's owners requires permission to delete the object. Setting blockOwnerDeletion
+requires permission to update the owner's finalizers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.resources import Resource
 
 FindKind = Callable[[str, str], Resource | None]
-"""The resource of an apiVersion and kind."""
+"""Returns the resource of an apiVersion and kind."""
 
 
 def plugin(authorizer: Authorizer, find_kind: FindKind) -> Plugin:

@@ -1,4 +1,4 @@
-"""The plugins, in upstream's order (AllOrderedPlugins), as far as they exist."""
+"""The simple admission plugins, in upstream's order (AllOrderedPlugins)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ UNREACHABLE = "node.kubernetes.io/unreachable"
 
 
 async def no_restriction(review: Review) -> None:
-    """In place of plugins that a chain does without."""
+    """Do nothing. This replaces a plugin that a chain omits."""
 
 
 def default_plugins(
@@ -27,7 +27,7 @@ def default_plugins(
     suffix: Callable[[], str],
     node_restriction: Plugin = no_restriction,
 ) -> Mapping[str, Plugin]:
-    """Those that need little of the server, by their names, in their order."""
+    """Return the plugins that need little from the server, by name and in order."""
     return {
         "NamespaceLifecycle": About(namespace_lifecycle, "namespaces"),
         "ServiceAccount": About(service_accounts.plugin(find_account, suffix), "pods"),
@@ -39,7 +39,7 @@ def default_plugins(
 
 
 async def namespace_lifecycle(review: Review) -> None:
-    """The namespaces that everything needs cannot be deleted."""
+    """Reject the deletion of the system namespaces."""
     if review.operation != "delete" or review.resource.group_resource != "namespaces":
         return
     if review.name in PROTECTED_NAMESPACES:
@@ -48,9 +48,9 @@ async def namespace_lifecycle(review: Review) -> None:
 
 
 def default_toleration_seconds(toleration_s: int) -> Plugin:
-    """Pods stay on a node that stopped answering for this long, unless they say otherwise.
+    """Add default tolerations of `toleration_s` for not-ready and unreachable nodes.
 
-    Updates too: whoever replaces the tolerations of a pod may leave these out.
+    This also applies to updates, because a client that replaces the tolerations may omit them.
     """
 
     async def admit(review: Review) -> None:

@@ -1,8 +1,8 @@
-"""PodSecurity: what pods may not do, by the labels of their namespace.
+"""PodSecurity: applies the Pod Security Standards according to namespace labels.
 
-Pods are refused, audited and warned about; workloads that will make pods only the latter two.
-Config: a PodSecurityConfiguration, as far as it goes: `defaults` by "enforce" and so on,
-`exemptions` with `usernames`, `namespaces` and `runtimeClasses`.
+Pods can be rejected, audited or warned about; workloads only audited or warned about. The config is
+a PodSecurityConfiguration with `defaults` by mode, and `exemptions` with `usernames`, `namespaces`
+and `runtimeClasses`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cluster.machinery.podsecurity.policy import PREFIX
 from cluster.storage import offload
 
 FindLabels = Callable[[str], Awaitable[Mapping[str, str]]]
-"""The labels of a namespace."""
+"""Returns the labels of a namespace."""
 ListPods = Callable[[str], Sequence[Object]]
 WORKLOADS: Mapping[str, tuple[str, ...]] = {
     "replicationcontrollers": ("spec", "template"),
@@ -32,12 +32,12 @@ WORKLOADS: Mapping[str, tuple[str, ...]] = {
 }
 NO_POLICY = podsecurity.read({}, {})
 MAX_PODS = 3000
-"""How many pods of a namespace are looked at when its level changes, as upstream."""
+"""The number of pods that are checked when a namespace's level changes, as upstream."""
 MAX_TOLD = 10
 
 
 class PodSecurity:
-    """An admission plugin. `pods` lists those of a namespace."""
+    """The plugin. `pods` lists the pods of a namespace."""
 
     def __init__(self, find_labels: FindLabels, pods: ListPods, config: Mapping[str, Any]) -> None:
         self._find_labels, self._pods = find_labels, pods
@@ -111,7 +111,7 @@ class PodSecurity:
             review.warn(f'would violate PodSecurity "{level}": {found}')
 
     def _namespace(self, review: Review, new: Object) -> None:
-        """Labels must be valid, and what runs already is told when it would not be let in."""
+        """Validate a namespace's labels, and warn about existing pods that violate the level."""
         labels = new["metadata"].get("labels") or {}
         had = ((review.old or {}).get("metadata") or {}).get("labels") or {}
         causes = podsecurity.problems(labels)
@@ -139,7 +139,7 @@ class PodSecurity:
 
 
 def _reasons(found: str) -> str:
-    """Without the details in parentheses."""
+    """Remove the details in parentheses."""
     shown, depth = [], 0
     for char in found:
         depth += (char == "(") - (char == ")")
@@ -149,7 +149,7 @@ def _reasons(found: str) -> str:
 
 
 def _significant(review: Review) -> bool:
-    """Updates that change nothing that the checks look at are let through."""
+    """Whether an update changes any field that the checks read."""
     if review.old is None or review.new is None or review.subresource == "ephemeralcontainers":
         return True
     new, old = review.new, review.old

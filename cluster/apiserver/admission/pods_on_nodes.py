@@ -1,7 +1,4 @@
-"""What the node of a pod means for it: where it is, and whether it can follow a change.
-
-Three plugins, after upstream's of the same names.
-"""
+"""Three of upstream's plugins that depend on a pod's node: topology, features and resizing."""
 
 from __future__ import annotations
 
@@ -17,13 +14,13 @@ TOPOLOGY = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 
 
 class PodsOnNodes:
-    """`find_node`: by name; None if there is none. `labels_of`: a node's, without reading it."""
+    """`find_node` returns a node by name or None. `labels_of` returns its cached labels."""
 
     def __init__(self, find_node: FindNode, labels_of: Callable[[str], Mapping[str, str]]) -> None:
         self._find_node, self._labels_of = find_node, labels_of
 
     async def copy_topology(self, review: Review) -> None:
-        """PodTopologyLabels: a pod that gets a node has its zone and region as labels."""
+        """PodTopologyLabels: copy the node's zone and region labels to a pod when it is bound."""
         written = review.new
         if written is None or review.operation != "create":
             return
@@ -38,7 +35,7 @@ class PodsOnNodes:
             metadata["labels"] = (metadata.get("labels") or {}) | found
 
     async def check_features(self, review: Review) -> None:
-        """NodeDeclaredFeatureValidator: the pod's kubelet knows what the change asks for."""
+        """NodeDeclaredFeatureValidator: require that the node supports the pod's update."""
         changed = _changed(review, "", "resize")
         if changed is None:
             return
@@ -53,7 +50,7 @@ class PodsOnNodes:
             raise status.forbidden(review.resource, review.name, text)
 
     async def check_size(self, review: Review) -> None:
-        """PodResizeValidator: a pod cannot ask for more than its node has in all."""
+        """PodResizeValidator: reject a resize beyond the node's allocatable resources."""
         changed = _changed(review, "resize")
         if changed is None:
             return
@@ -74,7 +71,7 @@ class PodsOnNodes:
 
 
 def _changed(review: Review, *subresources: str) -> tuple[Object, Object] | None:
-    """The specs of a pod that has a node, after and before, if this changes them."""
+    """Return the new and old spec of a scheduled pod if this write changes it, or None."""
     if review.operation != "update" or review.subresource not in subresources:
         return None
     new, old = ((each or {}).get("spec") or {} for each in (review.new, review.old))

@@ -1,4 +1,4 @@
-"""Admission policies as they are used: compiled once, with their bindings and parameters."""
+"""Compiles admission policies once, and resolves their bindings and parameters."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ P = TypeVar("P", bound="AnyPolicy")
 
 
 class Misconfigured(Exception):
-    """A policy cannot be asked: its failurePolicy says what that means."""
+    """A policy cannot be evaluated. Its failurePolicy decides the outcome."""
 
 
 @dataclass(frozen=True)
@@ -48,7 +48,7 @@ class Validation:
 
 @dataclass(frozen=True)
 class Parts:
-    """What the plugins for both kinds of policies need."""
+    """The dependencies of both policy plugins."""
 
     policies: ResourceCache
     bindings: ResourceCache
@@ -59,7 +59,7 @@ class Parts:
 
 @dataclass(frozen=True)
 class AnyPolicy:
-    """What both kinds have. `variables` in order: each may use those before it."""
+    """The fields of both kinds of policies. Each of `variables` may use the earlier ones."""
 
     name: str
     raw: Mapping[str, Any]
@@ -68,7 +68,7 @@ class AnyPolicy:
 
     @property
     def fails(self) -> bool:
-        """Whether a write is refused when the policy cannot be evaluated."""
+        """Whether a write is rejected when the policy cannot be evaluated."""
         return bool(self.raw.get("failurePolicy", "Fail") != "Ignore")
 
 
@@ -103,7 +103,7 @@ class LazyPolicy(Generic[P]):
 
 
 def policy(obj: Object) -> Policy:
-    """Expressions that do not compile are kept with what is wrong, and fail when asked."""
+    """Compile a policy. Expressions with errors are kept, and fail when evaluated."""
     spec = obj.get("spec") or {}
     variables, known = variables_of(spec)
     return Policy(
@@ -122,7 +122,7 @@ def policy(obj: Object) -> Policy:
 def variables_of(
     spec: Mapping[str, Any], structs: Mapping[str, Type] | None = None
 ) -> tuple[list[tuple[str, Expression]], dict[str, Type]]:
-    """(the variables with their names, everything that later expressions may refer to)."""
+    """Return the named variables, and the types of all that later expressions can use."""
     known, found = dict(IN_POLICIES), []
     for each in spec.get("variables") or ():
         expression = compiled(each["expression"], known, (), structs)
@@ -162,7 +162,7 @@ async def _decoded(objects: Sequence[bytes]) -> list[Object]:
 
 
 class Parameters:
-    """Finds the objects that a binding refers to, built-in or custom, in the caches."""
+    """Finds a binding's parameter objects, built-in or custom, in the caches."""
 
     def __init__(self, catalogue: Catalogue) -> None:
         self._catalogue = catalogue
@@ -172,7 +172,7 @@ class Parameters:
     async def find(
         self, kind: Mapping[str, Any] | None, ref: Mapping[str, Any] | None, review: Review
     ) -> Sequence[Object | None]:
-        """One for each evaluation: [None] for a policy without. Raises Misconfigured."""
+        """Return one parameter per evaluation, or [None] without any. Raises Misconfigured."""
         if not kind or ref is None:
             return [None]
         served = self._served(kind)

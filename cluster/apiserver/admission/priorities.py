@@ -1,4 +1,4 @@
-"""Priority: a pod's class becomes a number, and there is one default class at most."""
+"""Priority: resolves a pod's PriorityClass to a number, and allows only one default class."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from cluster.machinery.builtin.priority_class import SYSTEM_CLASSES
 from cluster.machinery.meta import Object
 
 FindClass = Callable[[str], Awaitable[Object | None]]
-"""The class of a name; of "" the default one."""
+"""Returns a class by name, or the default class for ""."""
 
 PREEMPT = "PreemptLowerPriority"
 
 
 def plugin(find: FindClass) -> Plugin:
-    """For pods, and for the classes themselves."""
+    """Return the plugin, which handles both pods and PriorityClasses."""
 
     async def admit(review: Review) -> None:
         if review.new is None or review.subresource:
@@ -32,7 +32,7 @@ def plugin(find: FindClass) -> Plugin:
 
 
 def _keep(spec: Object, old: Object) -> None:
-    """An update may leave out what was worked out here."""
+    """Restore the resolved fields that an update omits."""
     for name in ("priority", "preemptionPolicy"):
         if name in old:
             spec.setdefault(name, old[name])
@@ -42,7 +42,7 @@ async def _pod(review: Review, pod: Object, find: FindClass) -> None:
     spec = pod.setdefault("spec", {})
     name = spec.get("priorityClassName") or ""
     found = await find(name)
-    if found is None and name in SYSTEM_CLASSES:  # before the server has made them
+    if found is None and name in SYSTEM_CLASSES:  # The server has not created them yet.
         found = {"metadata": {"name": name}, "value": SYSTEM_CLASSES[name]}
     if found is None and name:
         text = f"no PriorityClass with name {name} was found"

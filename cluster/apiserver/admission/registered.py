@@ -1,4 +1,4 @@
-"""What administrators have registered, read from a watch cache and prepared once a version."""
+"""Reads registered webhooks and policies from a watch cache, preparing each version once."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ T = TypeVar("T")
 
 
 class Registered(Generic[T]):
-    """All objects of a cache, each as `prepare` makes it, in the order of their names.
+    """The objects of a cache, each converted by `prepare` and sorted by name.
 
-    Every API server follows the same store, so several agree as soon as their caches do.
+    All API servers watch the same store, so they agree as soon as their caches do.
     """
 
     def __init__(self, cache: ResourceCache, prepare: Callable[[Object], T]) -> None:
@@ -33,7 +33,7 @@ class Registered(Generic[T]):
 
     @property
     def all(self) -> Sequence[T]:
-        """As of now; cheap while nothing has changed."""
+        """Return the current objects. This is cheap while nothing has changed."""
         if self._cursor.catch_up():
             self._sorted = tuple(self._found[key] for key in sorted(self._found))
         return self._sorted

@@ -1,4 +1,4 @@
-"""What is registered with admission is compiled before it is stored, so that it can be used."""
+"""Compiles the expressions of webhooks and policies before they are stored."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.storage import offload
 
 
 async def check(review: Review) -> None:
-    """An admission plugin: expressions of what is registered must compile. 422 otherwise."""
+    """Reject a registration with a 422 if one of its expressions does not compile."""
     if review.resource.group != matching.GROUP or review.new is None or review.subresource:
         return
     wrong = _wrong(review.resource.plural, review.new, review.old or {})
@@ -25,7 +25,7 @@ async def check(review: Review) -> None:
 
 
 def _wrong(plural: str, new: Object, old: Object) -> Iterator[status.Cause]:
-    """What is stored already is not refused for what it says."""
+    """Yield the compile errors. Unchanged parts of a stored object are not checked."""
     if plural == "validatingadmissionpolicies" and new.get("spec") != old.get("spec"):
         yield from _wrong_policy(new)
     if plural == "mutatingadmissionpolicies" and new.get("spec") != old.get("spec"):
@@ -39,7 +39,7 @@ def _wrong(plural: str, new: Object, old: Object) -> Iterator[status.Cause]:
 
 
 def _in_conditions(spec: Mapping[str, Any]) -> Object:
-    """Parameters are known to policies that have some."""
+    """Return the variables for match conditions, with `params` only if there is a paramKind."""
     return {k: v for k, v in IN_POLICIES.items() if k != "params" or spec.get("paramKind")}
 
 

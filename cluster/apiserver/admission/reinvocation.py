@@ -1,4 +1,4 @@
-"""Who of those that change objects is asked a second time, because another has changed one."""
+"""Tracks which mutating webhooks and policies must be reinvoked after another's change."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.codec import json_codec
 
 @dataclass
 class Invoked:
-    """Of one write and one plugin: who may be asked again, who must be, what the object was."""
+    """For one write and plugin: who may be reinvoked, who must be, and the last output."""
 
     before: dict[Hashable, None] = field(default_factory=dict)
     again: set[Hashable] = field(default_factory=set)
@@ -21,7 +21,7 @@ class Invoked:
         return review.rounds.second and who not in self.again
 
     def note(self, review: Review, who: Hashable, *, changed: bool, if_needed: bool) -> None:
-        """After `who` was asked."""
+        """Record the result of invoking `who`."""
         if changed:
             self.again.update(self.before)
             review.rounds.again = True
@@ -29,12 +29,12 @@ class Invoked:
             self.before[who] = None
 
     def end(self, review: Review) -> None:
-        """After all of a round."""
+        """Record the object at the end of a round."""
         self.output = _text(review)
 
 
 def begin(review: Review, plugin: str) -> Invoked:
-    """At the start of a plugin's round: what others have changed since is for all to see."""
+    """Start a plugin's round. If others have changed the object since, reinvoke all."""
     invoked: Invoked = review.rounds.kept.setdefault(plugin, Invoked())
     if review.rounds.second and _text(review) != invoked.output:
         invoked.again.update(invoked.before)

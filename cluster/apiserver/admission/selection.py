@@ -1,8 +1,8 @@
-"""Which plugins run, and their configuration: an API server's three settings of admission.
+"""Selects and configures admission plugins from an API server's settings.
 
-`enable_admission_plugins`, `disable_admission_plugins`: lists of names, upstream's flags.
-`admission_control_config_file`: an AdmissionConfiguration (apiserver.config.k8s.io/v1), whose
-plugins are configured in place or in files of their own (`path`, beside it if it is relative).
+`enable_admission_plugins` and `disable_admission_plugins` are lists of names, like upstream's
+flags. `admission_control_config_file` is an AdmissionConfiguration (apiserver.config.k8s.io/v1),
+whose plugins are configured inline or in separate files (`path`, relative to that file).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ DEFAULT_ON = (
     "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook", "ResourceQuota",
     "PodTopologyLabels", "NodeDeclaredFeatureValidator", "PodResizeValidator",
 )  # fmt: skip
-"""As upstream, and NodeRestriction, which kubeadm turns on as well."""
+"""Upstream's defaults, plus NodeRestriction, which kubeadm also enables."""
 OPTIONAL = (
     "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit", "ExtendedResourceToleration",
     "ImagePolicyWebhook", "LimitPodHardAntiAffinityTopology", "NamespaceAutoProvision",
@@ -38,10 +38,10 @@ CONFIGURED: Mapping[str, tuple[str, ...]] = {
     "PodTolerationRestriction": ("Configuration",),
     "MutatingAdmissionWebhook": ("WebhookAdmission", "WebhookAdmissionConfiguration"),
     "ValidatingAdmissionWebhook": ("WebhookAdmission", "WebhookAdmissionConfiguration"),
-    "ImagePolicyWebhook": (),  # upstream's forms of these have no kind
+    "ImagePolicyWebhook": (),  # Upstream's configurations for these have no kind.
     "PodNodeSelector": (),
 }
-"""The plugins that take a configuration, and its kind."""
+"""The configurable plugins, and the kind of their configuration."""
 _FIELDS = {"plugins": [{"name": str, "path": str, "configuration": {}}]}
 _PLUGIN_FIELDS: Mapping[str, config_files.Fields] = {
     "PodSecurity": {
@@ -67,7 +67,7 @@ _PLUGIN_FIELDS: Mapping[str, config_files.Fields] = {
 
 @dataclass(frozen=True)
 class Selection:
-    """The plugins that run, and the configurations of those that have one."""
+    """The enabled plugins and their configurations."""
 
     names: frozenset[str] = frozenset(DEFAULT_ON)
     configurations: Mapping[str, Object] = field(default_factory=dict)
@@ -77,9 +77,9 @@ class Selection:
 
 
 def read(enable: Sequence[str] = (), disable: Sequence[str] = (), path: str = "") -> Selection:
-    """Upstream's flags; `path` is that of an AdmissionConfiguration.
+    """Read upstream's flags. `path` names an AdmissionConfiguration.
 
-    Raises ValueError for names and configurations that mean nothing, OSError for a file.
+    Raises ValueError for unknown names and invalid configurations, or OSError.
     """
     known = {*DEFAULT_ON, *OPTIONAL}
     for flag, names in (("enable", enable), ("disable", disable)):

@@ -1,7 +1,7 @@
-"""ServiceAccount: a pod runs as some account of its namespace and is given its token.
+"""ServiceAccount: assigns each pod a service account and mounts its token.
 
-The token arrives in a projected volume, beside the CA of the API server and the namespace, where
-in-cluster clients look for the three.
+The token is in a projected volume together with the API server's CA and the namespace, where
+in-cluster clients expect them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ ROOT_CA = "kube-root-ca.crt"
 
 
 def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
-    """`suffix` makes the volume's name a new one."""
+    """Return the plugin. `suffix` generates a unique suffix for the volume's name."""
 
     async def admit(review: Review) -> None:
         pod = review.new
@@ -37,7 +37,7 @@ def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
         name = spec.get("serviceAccountName") or DEFAULT
         spec["serviceAccountName"] = spec["serviceAccount"] = name
         account = await find(review.namespace, name)
-        if account is None and name != DEFAULT:  # that one is about to be made
+        if account is None and name != DEFAULT:  # The default account is about to be created.
             text = (
                 f"error looking up service account {review.namespace}/{name}: "
                 f'serviceaccount "{name}" not found'
@@ -52,7 +52,7 @@ def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
 
 
 def _automounts(spec: Object, account: Object) -> bool:
-    """The pod's own wish, else its account's, else yes."""
+    """Whether to mount the token: the pod's setting, else the account's, else true."""
     for said in (spec, account):
         if said.get("automountServiceAccountToken") is not None:
             return bool(said["automountServiceAccountToken"])

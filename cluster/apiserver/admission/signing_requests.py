@@ -1,4 +1,4 @@
-"""Certificate signing requests say who asks: the server knows, the client is not believed."""
+"""Records the authenticated requester in certificate signing requests."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ PLURAL = "certificatesigningrequests"
 
 
 async def requester(review: Review) -> None:
-    """Fill in the user of a new request, whatever the client wrote there."""
+    """Set the user fields of a new request, overriding whatever the client sent."""
     new = review.new
     if review.resource.plural != PLURAL or review.operation != "create" or new is None:
         return

@@ -1,6 +1,6 @@
-"""StorageObjectInUseProtection: volumes, claims and classes of attributes stay while used.
+"""StorageObjectInUseProtection: adds finalizers to volumes, claims and attribute classes.
 
-The finalizers are taken away by the volume protection controllers.
+The volume protection controllers remove them once the object is unused.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ FINALIZERS = {
 
 
 async def protect(review: Review) -> None:
-    """An admission plugin."""
+    """Add the protection finalizer to a new object."""
     resource = review.resource
     finalizer = FINALIZERS.get((resource.group, resource.plural))
     new = review.creates(resource.plural, resource.group) if finalizer else None

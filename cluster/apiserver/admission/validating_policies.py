@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: rules in CEL, bound to what they are about."""
+"""ValidatingAdmissionPolicy: validation rules in CEL, applied through bindings."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ MAX_MESSAGE_CHARS = 5 * 1024
 
 @dataclass(frozen=True)
 class Failure:
-    """One rule that does not hold; `index` is its place in the policy, or None for the whole."""
+    """A failed validation. `index` is its position in the policy, or None for the policy."""
 
     policy: Policy
     binding: Binding
@@ -37,7 +37,7 @@ class Failure:
     index: int | None = None
 
     def told(self) -> Object:
-        """As it stands in the audit log."""
+        """Return the failure's entry for the audit log."""
         return {
             "message": self.message,
             "policy": self.policy.name,
@@ -48,7 +48,7 @@ class Failure:
 
 
 class ValidatingPolicies:
-    """An admission plugin."""
+    """The validating plugin."""
 
     def __init__(self, parts: Parts) -> None:
         self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policies.policy))
@@ -133,7 +133,7 @@ async def _failures(
 
 
 async def _message(expression: Any, evaluation: Evaluation, budget: Meter) -> str:
-    """ "" if the expression gives no usable text."""
+    """Evaluate a messageExpression, or return "" if it gives no usable text."""
     try:
         found = await evaluation.value(expression, budget)
     except CelError:
@@ -159,7 +159,7 @@ async def _annotate(
 
 
 def _report(review: Review, failures: Sequence[Failure]) -> None:
-    """Do what the bindings say; the first failure that refuses is the answer."""
+    """Apply the bindings' actions. The first failure with Deny rejects the write."""
     audited = [each.told() for each in failures if "Audit" in each.binding.actions]
     if audited:
         review.annotations[FAILURES] = json_codec.encode(audited).decode()

@@ -1,4 +1,4 @@
-"""One write in the versions that its resource has: what is registered asks for one of them."""
+"""Converts a write to the version of its resource that a webhook or policy asks for."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from cluster.storage import encoding
 
 FindNamespace = Callable[[str], Awaitable[Object | None]]
 CONVERTED = ("", "status")
-"""The other subresources have objects of their own, alike in all versions."""
+"""Other subresources have their own objects, which are the same in all versions."""
 
 
 @dataclass(frozen=True)
 class Shown:
-    """A write as `form`, a version of its resource, has it."""
+    """A write converted to the resource version `form`."""
 
     form: Resource
     new: Object | None
@@ -27,14 +27,14 @@ class Shown:
 
 
 class Versions:
-    """Built-in kinds and custom resources alike. `find_namespace` is what selectors need."""
+    """Converts built-in and custom resources. Selectors use `find_namespace`."""
 
     def __init__(self, catalogue: Catalogue, find_namespace: FindNamespace) -> None:
         self._catalogue, self.find_namespace = catalogue, find_namespace
         self._generation, self._others = -1, dict[str, list[Resource]]()
 
     def equivalents(self, resource: Resource) -> Sequence[Resource]:
-        """The other served versions of a resource."""
+        """Return the other served versions of a resource."""
         if self._generation != self._catalogue.generation:
             self._others.clear()
             self._generation = self._catalogue.generation
@@ -58,20 +58,20 @@ class Versions:
         ]
 
     async def namespace_of(self, review: Review) -> Object | None:
-        """That of the object; a namespace is in none."""
+        """Return the object's namespace, or None if it is cluster-scoped."""
         if not review.namespace or review.resource.group_resource == "namespaces":
             return None
         return await self.find_namespace(review.namespace)
 
     async def shown(self, review: Review, form: Resource) -> Shown:
-        """Raises ApiError (500) if a conversion webhook fails."""
+        """Convert a write. Raises a 500 if a conversion webhook fails."""
         if form == review.resource or review.subresource not in CONVERTED:
             return Shown(form, review.new, review.old)
         new, old = [await self.converted(obj, form) for obj in (review.new, review.old)]
         return Shown(form, new, old)
 
     async def converted(self, obj: Object | None, form: Resource) -> Object | None:
-        """An object of another version of the resource."""
+        """Convert an object to another version of its resource."""
         if obj is None or obj.get("apiVersion") == form.api_version:
             return obj
         if conversion.convertible(obj["kind"], obj["apiVersion"], form.api_version):
@@ -79,6 +79,6 @@ class Versions:
         served = self._catalogue.served[f"{form.api_version}/{form.plural}"]
         (data,) = await served.registry.form.load([encoding.encode(obj)])
         found = encoding.decode(data)
-        if "resourceVersion" in obj["metadata"]:  # bytes are kept without it
+        if "resourceVersion" in obj["metadata"]:  # Stored bytes do not include it.
             found["metadata"]["resourceVersion"] = obj["metadata"]["resourceVersion"]
         return found

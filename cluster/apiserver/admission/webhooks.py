@@ -1,4 +1,4 @@
-"""MutatingAdmissionWebhook and ValidatingAdmissionWebhook: asking servers outside."""
+"""MutatingAdmissionWebhook and ValidatingAdmissionWebhook, which call external servers."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ VALIDATING = "validating.webhook.admission.k8s.io"
 
 @dataclass(frozen=True)
 class Hook:
-    """One webhook of a configuration; `index` counts those of its configuration."""
+    """One webhook. `index` is its position in its configuration."""
 
     configuration: str
     index: int
@@ -56,7 +56,7 @@ class Hook:
 
     @property
     def fails(self) -> bool:
-        """Whether a write is refused when the webhook does not answer."""
+        """Whether a write is rejected when the webhook fails."""
         return bool(self.raw.get("failurePolicy", "Fail") != "Ignore")
 
 
@@ -75,7 +75,7 @@ def hooks(configuration: Object) -> Sequence[Hook]:
 
 @dataclass(frozen=True)
 class Parts:
-    """What both plugins need."""
+    """The dependencies of both plugins."""
 
     seams: Seams
     client: WebhookClient
@@ -85,13 +85,13 @@ class Parts:
 
 
 class Caller:
-    """Decides whether a hook is asked, asks it, and says what its failure means."""
+    """Decides whether to call a webhook, calls it, and applies its failure policy."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
 
     async def wanted(self, hook: Hook, review: Review) -> Shown | None:
-        """What to send, in which version; None if the hook is not about this write."""
+        """Return the write in the version to send, or None if the webhook does not match."""
         versions = self._parts.versions
         form = await hook.matcher.match(review, versions)
         if form is None:
@@ -109,7 +109,7 @@ class Caller:
         return shown if held else None
 
     async def wait(self, review: Review, answers: Awaitable[T]) -> T:
-        """Await what webhooks say; the time is theirs."""
+        """Await webhook responses, and record the time as spent in webhooks."""
         clock = self._parts.seams.clock
         began_s = clock.now()
         try:
@@ -118,9 +118,9 @@ class Caller:
             review.waits_s.append(clock.now() - began_s)
 
     async def ask(self, hook: Hook, review: Review, shown: Shown, mutating: bool) -> Answer:
-        """An answer that allows. Raises ApiError for one that does not, or for none at all.
+        """Call a webhook and return its response. Raises ApiError if it denies or fails.
 
-        A hook that fails and may be ignored allows.
+        A failure with failurePolicy Ignore counts as allowed.
         """
         if review.dry_run and hook.raw.get("sideEffects") not in SAFE:
             text = f'admission webhook "{hook.name}" does not support dry run'
@@ -161,7 +161,7 @@ class Caller:
 
 
 class ValidatingWebhooks:
-    """An admission plugin: all hooks are asked at once, the first refusal in order is told."""
+    """Calls all matching webhooks concurrently, and reports the first denial in order."""
 
     def __init__(self, cache: ResourceCache, parts: Parts) -> None:
         self._registered = Registered(cache, hooks)
@@ -187,7 +187,7 @@ class ValidatingWebhooks:
 
 
 class MutatingWebhooks:
-    """An admission plugin: hooks are asked in order, each with what the one before has made."""
+    """Calls the matching webhooks in order, each with the result of the previous one."""
 
     def __init__(self, cache: ResourceCache, parts: Parts) -> None:
         self._registered = Registered(cache, hooks)
@@ -218,7 +218,7 @@ class MutatingWebhooks:
         invoked.note(review, key, changed=changed, if_needed=needed)
 
     async def _change(self, hook: Hook, review: Review, shown: Shown, patch: list[Object]) -> bool:
-        """Apply a patch to the object; whether it is another one then."""
+        """Apply a patch to the object, and return whether it changed."""
         if review.new is None:
             return False
         try:
@@ -236,7 +236,7 @@ class MutatingWebhooks:
         return changed
 
     async def _conformed(self, review: Review, patched: Object) -> Object:
-        """As the resource's own version, pruned and with defaults. Raises BadRequest."""
+        """Convert a patched object back, then prune and default it. Raises BadRequest."""
         if review.subresource in CONVERTED and patched.get("apiVersion"):
             patched = await self._parts.versions.converted(patched, review.resource) or patched
             form = self._parts.find_form(review.resource)

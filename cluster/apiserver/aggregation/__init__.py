@@ -1,6 +1,6 @@
-"""Groups and versions that other API servers serve, behind this one (upstream's kube-aggregator).
+"""The aggregation layer: group versions served by other API servers, as in kube-aggregator.
 
-Belongs here: following APIServices, finding and calling the servers behind them, saying whether
-they are available, and what they add to discovery and OpenAPI. Does not: authentication and
-authorisation of a request, which come before; what an APIService is (machinery.apiservices).
+This package watches APIServices, resolves and calls their servers, reports their availability, and
+merges their discovery and OpenAPI documents. Requests are authenticated and authorized before they
+get here. The APIService kind is defined in machinery.apiservices.
 """

@@ -1,4 +1,4 @@
-"""All of aggregation, as the rest of the server uses it."""
+"""The facade through which the rest of the server uses aggregation."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OPENAPI = "/openapi/"
 
 
 class Aggregation:
-    """`start` after the caches have been composed."""
+    """The aggregation layer. Call `start` after the caches have been created."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class Aggregation:
         lookup: Lookup,
         feed: Feed,
     ) -> None:
-        """`identity`: files of the front proxy's certificate (`cert`, `key`), or {}."""
+        """`identity` holds the front proxy's certificate files (`cert`, `key`), or is empty."""
         served = catalogue.served[KEY]
         slices = catalogue.served[SLICES].registry.cache
         self._registered = Registered(served.registry.cache)
@@ -50,7 +50,7 @@ class Aggregation:
 
     @property
     def registered(self) -> bool:
-        """Whether there is an APIService for all that is built in."""
+        """Whether every built-in group version has an APIService."""
         return self._autoregister.done
 
     def start(self) -> None:
@@ -65,7 +65,7 @@ class Aggregation:
     # -- requests ------------------------------------------------------------------------------
 
     async def owner(self, path: str) -> ApiService | None:
-        """The server behind this one that answers a path; None: this one does."""
+        """Return the APIService that serves a path, or None if this server does."""
         if not path.startswith(OPENAPI):
             return self._registered.owner(path)
         if not self._registered.remote:
@@ -77,11 +77,11 @@ class Aggregation:
         return self._registered.owner(f"/{root}") if root in self.schemas.index() else None
 
     def forwards(self, path: str) -> bool:
-        """Whether a resource's path belongs to another server."""
+        """Whether another server serves a resource's path."""
         return self._registered.owner(path) is not None
 
     def metrics(self) -> list[str]:
-        """Lines in Prometheus' text form, under upstream's names."""
+        """Return the metrics as Prometheus text, under upstream's names."""
         name, lost = "aggregator_unavailable_apiservice", self._keeper.lost
         return [
             f"# TYPE {name} gauge",
@@ -103,10 +103,10 @@ class Aggregation:
         return self._registered.generation, self._keeper.generation
 
     def remote_versions(self) -> Sequence[RemoteVersion]:
-        """What other servers serve; stale once a server has stopped to answer."""
+        """Return what other servers serve, marked stale if a server has stopped responding."""
         found = [self._keeper.found(service) for service in self._registered.remote]
         return [RemoteVersion(f.service.group, f.service.version, f.entry, f.fresh) for f in found]
 
     def priority(self, group: str, version: str) -> Priority:
-        """As its APIService says, if there is one."""
+        """Return a group version's priority, from its APIService if it has one."""
         return self._registered.priorities.get((group, version)) or order.of(group, version)

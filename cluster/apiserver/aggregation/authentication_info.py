@@ -1,7 +1,7 @@
-"""What other API servers need to know to believe this one: a ConfigMap that all may read from.
+"""Publishes the ConfigMap that extension API servers need to trust this server.
 
-`kube-system/extension-apiserver-authentication`, as upstream's clusterauthenticationtrust keeps
-it: the authority of clients' certificates, that of front proxies, and the headers that these use.
+`kube-system/extension-apiserver-authentication` holds the client CA, the front proxy CA and the
+proxy's header names, as maintained by upstream's clusterauthenticationtrust controller.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ LISTS = {
     "requestheader-extra-headers-prefix": ("extra_header_prefixes", ["X-Remote-Extra-"]),
     "requestheader-allowed-names": ("allowed_names", []),
 }
-"""Key in the ConfigMap -> key in the server's config, and what holds without it."""
+"""Maps each ConfigMap key to its key in the server's config and its default."""
 
 
 def data(settings: ApiServerSettings) -> dict[str, str]:
-    """What the settings of a server say. Raises OSError."""
+    """Build the ConfigMap's data from a server's settings. Raises OSError."""
     found = {"client-ca-file": Path(settings.tls["ca"]).read_text(encoding="utf-8")}
     front = settings.request_header
     if front:
@@ -41,7 +41,7 @@ def _list(names: Sequence[str]) -> str:
 
 
 async def ensure(served: ServedResource, settings: ApiServerSettings) -> None:
-    """`served`: ConfigMaps. Several servers may do this at once; all write the same."""
+    """Write the ConfigMap. Concurrent servers all write the same data."""
     wanted = data(settings)
     entry = served.registry.cache.get(served.registry.key(NAMESPACE, NAME))
     if entry is None:

@@ -1,4 +1,4 @@
-"""Keeps an APIService for every group and version that this server serves itself."""
+"""Maintains an APIService for every group version that this server serves itself."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ log = logging.getLogger(__name__)
 RETRY_S = (0.2, 5.0)
 SETTLE_S = 0.1
 OWN_GROUP = "apiregistration.k8s.io"
-"""As upstream: the group of the APIServices has none."""
+"""As upstream, the group of APIServices has no APIService."""
 
 
 class Autoregister:
-    """Runs in every API server: all come to the same, and write it with tolerance."""
+    """Runs in every API server. All compute the same objects and tolerate conflicts."""
 
     def __init__(
         self, seams: Seams, catalogue: Catalogue, served: ServedResource, feed: Feed
     ) -> None:
-        """`served`: the APIServices themselves."""
+        """`served` is the APIService resource."""
         self._seams, self._catalogue, self._feed = seams, catalogue, feed
         self._registry = served.registry
         self._changed = asyncio.Event()
         self._tasks = Tasks(seams.clock)
         self.done = False
-        """Whether what is built in has been registered."""
+        """Whether the built-in group versions have been registered."""
         catalogue.on_change(self._changed.set)
         served.registry.cache.on_change(self._changed.set)
 
@@ -63,13 +63,13 @@ class Autoregister:
                 backoff.reset()
                 await self._seams.clock.sleep(SETTLE_S)
             except (ApiError, StoreError, TimeoutError) as error:
-                log.info("APIServices have to wait: %s", error)
+                log.info("failed to register APIServices, will retry: %s", error)
                 await self._seams.clock.sleep(backoff.next_s())
                 self._changed.set()
 
     async def _reconcile(self) -> None:
         wanted = self._changes()
-        if wanted.delete:  # another server may know of definitions that have not come here yet
+        if wanted.delete:  # Another server may know CRDs that this one has not seen yet.
             await self._feed.fresh()
             await self._catalogue.settled()
             wanted = self._changes()

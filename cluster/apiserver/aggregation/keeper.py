@@ -1,6 +1,6 @@
-"""Looks after every remote APIService: is it available, and what does it serve.
+"""Checks the availability and the discovery document of every remote APIService.
 
-Each API server asks for itself, as upstream's do: what it may serve depends on what it can reach.
+As upstream, each API server checks for itself, because it can serve only what it can reach.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from raftstore.errors import StoreError
 log = logging.getLogger(__name__)
 
 AGAIN_S = 30.0
-"""Between two checks of a server that answers."""
+"""The interval between checks of an available server."""
 RETRY_S = (0.5, 10.0)
 CHECK_TIMEOUT_S = 5.0
 ATTEMPTS = 3
 SETTLE_S = 0.1
-"""Changes of objects come in bursts."""
+"""Changes come in bursts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a remote version serves, in the aggregated form of discovery."""
+    """The resources of a remote version, in the aggregated discovery format."""
 
     service: ApiService
     entry: Object
@@ -53,12 +53,12 @@ class Found:
 
 
 class Keeper:
-    """One task for each remote APIService. `generation` changes with what they serve."""
+    """Runs one task per remote APIService. `generation` changes with what they serve."""
 
     def __init__(
         self, seams: Seams, served: ServedResource, registered: Registered, peers: Peers
     ) -> None:
-        """`served`: the APIServices themselves."""
+        """`served` is the APIService resource."""
         self._seams, self._registry = seams, served.registry
         self._registered, self._peers = registered, peers
         self._changed = asyncio.Event()
@@ -67,20 +67,20 @@ class Keeper:
         self._found: dict[str, Found] = {}
         self.generation = 0
         self.lost: Counter[tuple[str, str]] = Counter()
-        """How often one that was available was not any more, by name and reason."""
+        """How often an APIService became unavailable, by name and reason."""
 
     def start(self) -> None:
         self._tasks.keep("remote APIServices", self._run)
 
     def touch(self) -> None:
-        """Something has changed that availability may depend on."""
+        """Signal a change that may affect availability."""
         self._changed.set()
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
     def found(self, service: ApiService) -> Found:
-        """What is known of it; until its server has answered once that it exists."""
+        """Return an APIService's resources, which are empty until its server has responded."""
         known = self._found.get(service.name)
         if known is None or known.service.uid != service.uid:
             return Found(service, {"version": service.version, "resources": []}, False)
@@ -102,7 +102,7 @@ class Keeper:
 
     def _look_after(self, service: ApiService) -> None:
         assert service.service is not None
-        plain = replace(service, available=False)  # what the checks themselves write
+        plain = replace(service, available=False)  # Ignore what the checks themselves write.
         version = plain, self._peers.services.version(service.service)
         known = self._followed.get(service.name)
         if known is None:
@@ -135,7 +135,7 @@ class Keeper:
                 else:
                     delay_s = backoff.next_s()
             except (ApiError, StoreError, TimeoutError) as error:
-                log.info("the state of %s is not written: %s", name, error)
+                log.info("failed to update the status of %s: %s", name, error)
                 backoff.reset()
                 delay_s = backoff.next_s()
             except Exception as error:
@@ -146,7 +146,7 @@ class Keeper:
                     await wake.wait()
 
     async def _check(self, service: ApiService) -> bool:
-        """Ask, note and write what came out; whether the server is available."""
+        """Check a server, record and write the result, and return whether it is available."""
         entry, condition = await self._ask(service)
         if entry is not None:
             self._note(Found(service, entry, True))
@@ -163,7 +163,7 @@ class Keeper:
             self.generation += 1
 
     async def _ask(self, service: ApiService) -> tuple[Object | None, Object]:
-        """What it serves, and the condition; several times, for endpoints may differ."""
+        """Return its discovery entry and condition. Retries may reach other endpoints."""
         last = Unresolved("FailedDiscoveryCheck", "not asked")
         for _ in range(ATTEMPTS):
             try:
@@ -196,7 +196,7 @@ class Keeper:
         return _entry(service, body)
 
     async def _write(self, service: ApiService, condition: Object) -> None:
-        """Written only where it differs; another server may have written the same."""
+        """Write the condition if it differs. Another server may have written it already."""
         now_s = self._seams.clock.wall()
 
         async def change(newest: Object) -> Object:
@@ -226,10 +226,10 @@ def _condition(state: str, reason: str, message: str) -> Object:
 
 
 def _entry(service: ApiService, body: bytes) -> Object:
-    """A server that answers is available, whatever it says that it serves."""
+    """Parse a discovery document. A server is available even if the document is invalid."""
     try:
         document: Any = json_codec.decode(body)
         return converted.version(document, service.group, service.version)
     except (BadRequest, KeyError, TypeError, AttributeError) as error:
-        log.warning("discovery of %s cannot be read: %r", service.name, error)
+        log.warning("failed to parse the discovery document of %s: %r", service.name, error)
         return {"version": service.version, "resources": []}

@@ -1,4 +1,4 @@
-"""Connections to the servers behind APIServices, under the certificate of the front proxy."""
+"""Connections to the servers behind APIServices, with the front proxy's certificate."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from cluster.client.pool import Pool, Server
 from cluster.machinery.apiservices import ApiService
 
 REQUESTS, STREAMS = 256, 2048
-"""Connections to one address at once."""
+"""The limits of concurrent connections to one address."""
 ATTEMPTS = 3
-"""Connections that were kept may have ended unnoticed."""
+"""A pooled connection may have been closed unnoticed."""
 
 
 class Exchange:
-    """An answer that is read piece by piece. Close it in any case."""
+    """A response that is read incrementally. Always close it."""
 
     def __init__(
         self, status: int, headers: Mapping[str, str], connection: Connection, pool: Pool
@@ -33,28 +33,28 @@ class Exchange:
         self._open = True
 
     async def chunk(self) -> bytes:
-        """The next piece of the body; b"" at its end. Raises BackendError."""
+        """Return the next chunk of the body, or b"" at the end. Raises BackendError."""
         try:
             return await self.connection.chunk()
         except ConnectionLost as error:
-            raise BackendError(f"the answer broke off: {error}") from error
+            raise BackendError(f"the response was interrupted: {error}") from error
 
     def close(self) -> None:
         if not self._open:
             return
         self._open = False
-        if self.connection.switched:  # it speaks HTTP no more
+        if self.connection.switched:  # It no longer speaks HTTP.
             self.connection.close()
         self._pool.release(self.connection)
 
 
 class Link:
-    """To the server behind one APIService, at whichever of its addresses."""
+    """The connection pools for the addresses of one APIService's server."""
 
     def __init__(self, seams: Seams, service: ApiService, identity: Mapping[str, str]) -> None:
-        """`identity`: files under `cert` and `key`; none: no certificate is shown.
+        """`identity` holds the client's `cert` and `key` files, if any.
 
-        Raises BackendError if the CA bundle cannot be read.
+        Raises BackendError if the CA bundle is invalid.
         """
         self._seams, self._service = seams, service
         self._tls = _context(service, identity)
@@ -63,9 +63,9 @@ class Link:
     async def exchange(
         self, address: Address, message: bytes, *, long: bool = False, repeatable: bool = False
     ) -> Exchange:
-        """Send a request and wait for the head of the answer. Raises BackendError.
+        """Send a request and wait for the response headers. Raises BackendError.
 
-        `long`: the answer may stream for hours; `repeatable`: sending it twice does no harm.
+        With `long`, the response may stream for hours. With `repeatable`, a retry is safe.
         """
         pool = self._pool(address, long)
         attempt = 0
@@ -105,7 +105,7 @@ class Link:
         return found
 
     def keep(self, addresses: set[Address]) -> None:
-        """Forget what is not among them any more, and with it the connections there."""
+        """Close the pools of all other addresses."""
         for address, long in list(self._pools):
             if address not in addresses:
                 self._pools.pop((address, long)).close()
@@ -129,7 +129,7 @@ def _verifying(ca_bundle: str) -> ssl.SSLContext:
 
 
 def _why(error: Exception, server: Server) -> str:
-    """As Go's dialer says it."""
+    """Format a connection error like Go's dialer."""
     cause = error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         return f"tls: failed to verify certificate: x509: {cause.verify_message}"

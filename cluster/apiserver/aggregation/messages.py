@@ -1,4 +1,4 @@
-"""What is sent on to another API server: a client's request, and who sent it (pure)."""
+"""Builds the requests that are forwarded to another API server, with the user's identity. Pure."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from cluster.http.messages import Request
 Header = tuple[str, str]
 
 AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
-"""Who asks for what this server itself wants to know."""
+"""The identity for this server's own requests."""
 
 
 def asking(path: str, host: str) -> bytes:
-    """This server's own question."""
+    """Build one of this server's own GET requests."""
     headers = [("Host", host), ("Accept", "application/json"), *identity(AGGREGATOR)]
     return encode("GET", path, headers)
 
 
 def encode(method: str, target: str, headers: Sequence[Header], body: bytes = b"") -> bytes:
-    """One HTTP/1.1 request. Line breaks in values become blanks."""
+    """Encode an HTTP/1.1 request. Line breaks in header values become spaces."""
     sent = list(headers)
     if body or method not in ("GET", "HEAD", "DELETE"):
         sent.append(("Content-Length", str(len(body))))
@@ -31,12 +31,12 @@ def encode(method: str, target: str, headers: Sequence[Header], body: bytes = b"
 
 
 def forwarded(request: Request, user: User, host: str) -> list[Header]:
-    """The headers of a request that is passed on for a user."""
+    """Return the headers of a request that is forwarded for a user."""
     return [*messages.request_headers(request, host).items(), *identity(user)]
 
 
 def identity(user: User) -> Iterator[Header]:
-    """Whom the front proxy vouches for, as upstream's SetAuthProxyHeaders."""
+    """Yield the front proxy's identity headers, like upstream's SetAuthProxyHeaders."""
     yield "X-Remote-User", user.name
     if user.uid:
         yield "X-Remote-Uid", user.uid

@@ -1,4 +1,4 @@
-"""The servers behind APIServices: a link to each, kept while its APIService stays as it is."""
+"""Keeps a link to the server of each APIService for as long as the APIService is unchanged."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ MAX_ANSWER_BYTES = 32 << 20
 
 
 class Peers:
-    """`identity`: files of the front proxy's certificate, under `cert` and `key`."""
+    """The links. `identity` holds the front proxy's `cert` and `key` files."""
 
     def __init__(self, seams: Seams, services: Services, identity: Mapping[str, str]) -> None:
         self._seams, self.services, self._identity = seams, services, identity
         self._links: dict[str, tuple[object, Link]] = {}
 
     def host(self, service: ApiService) -> str:
-        """What goes into the Host header."""
+        """Return the value of the Host header."""
         reference = _reference(service)
         return f"{reference.host}:{reference.port}"
 
@@ -36,7 +36,7 @@ class Peers:
         repeatable: bool = False,
         address: Address | None = None,
     ) -> Exchange:
-        """At a ready endpoint, or at the one given. Raises Unresolved, BackendError."""
+        """Send a request to `address` or a ready endpoint. Raises Unresolved or BackendError."""
         found = address or self.services.pick(_reference(service))
         link = self._link(service)
         return await link.exchange(found, message, long=long, repeatable=repeatable)
@@ -44,7 +44,7 @@ class Peers:
     async def ask(
         self, service: ApiService, message: bytes, timeout_s: float, address: Address | None = None
     ) -> tuple[int, Mapping[str, str], bytes]:
-        """Status, headers and whole body. Raises Unresolved, BackendError, TimeoutError."""
+        """Return status, headers and body. Raises Unresolved, BackendError or TimeoutError."""
         async with timeout(self._seams.clock, timeout_s):
             exchange = await self.exchange(service, message, repeatable=True, address=address)
             try:
@@ -69,13 +69,13 @@ class Peers:
         return made
 
     def keep(self, service: ApiService) -> None:
-        """Drop connections to addresses that the Service has no more."""
+        """Close the connections to addresses that the Service no longer has."""
         known = self._links.get(service.name)
         if known is not None:
             known[1].keep(set(self.services.addresses(_reference(service))))
 
     def forget(self, name: str) -> None:
-        """The APIService is gone."""
+        """Close the link of a deleted APIService."""
         known = self._links.pop(name, None)
         if known is not None:
             known[1].close()

@@ -1,4 +1,4 @@
-"""Passes a request on to the server behind an APIService, and its answer back."""
+"""Proxies a request to the server behind an APIService."""
 
 from __future__ import annotations
 
@@ -22,9 +22,10 @@ class Proxy:
     async def forward(
         self, request: Request, service: ApiService, user: User, *, long: bool
     ) -> Response | None:
-        """503 if the server is not available. `long`: the answer streams until either side ends it.
+        """Forward a request, or respond with 503 if the server is unavailable.
 
-        None: the answer has been streamed, or another protocol has come and gone.
+        With `long`, the response streams until either side closes it. Returns None after a streamed
+        response or an upgraded connection.
         """
         if not service.available:
             return unavailable("service unavailable")
@@ -51,6 +52,6 @@ class Proxy:
 
 
 def unavailable(message: str) -> Response:
-    """As Go's http.Error."""
+    """Build a 503 response like Go's http.Error."""
     headers = {"X-Content-Type-Options": "nosniff"}
     return Response(503, f"{message}\n".encode(), TEXT, headers)

@@ -1,4 +1,4 @@
-"""The APIServices that there are, by name and by the paths that they own."""
+"""Indexes the APIServices by name and by the paths that they serve."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.storage.entry import Entry
 
 
 class Registered:
-    """Follows the cache; `generation` changes whenever an APIService does."""
+    """Tracks the cache. `generation` changes whenever an APIService does."""
 
     def __init__(self, cache: ResourceCache) -> None:
         self._by_key: dict[str, ApiService] = {}
@@ -33,18 +33,18 @@ class Registered:
 
     @property
     def remote(self) -> tuple[ApiService, ...]:
-        """Those whose server is another one."""
+        """The APIServices that other servers serve."""
         self._catch_up()
         return tuple(self._roots.values())
 
     @property
     def priorities(self) -> Mapping[tuple[str, str], Priority]:
-        """By group and version."""
+        """The priorities by group and version."""
         self._catch_up()
         return self._priorities
 
     def owner(self, path: str) -> ApiService | None:
-        """Who serves `/apis/GROUP/VERSION` and all under it; None: this server, or nobody."""
+        """Return the remote APIService for a path below `/apis/GROUP/VERSION`, or None."""
         self._catch_up()
         if not self._roots or not path.startswith("/apis/"):
             return None

@@ -1,4 +1,4 @@
-"""OpenAPI of other servers: asked for when a client asks, and then kept for a while."""
+"""Fetches the OpenAPI documents of other servers on demand, and caches them briefly."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ V2, V3 = "/openapi/v2", "/openapi/v3"
 
 @dataclass
 class _Server:
-    """What one server said last. `v2` is its document, trimmed, as JSON."""
+    """One server's last documents. `v2` is its trimmed v2 document as JSON."""
 
     asked_s: dict[str, float] = field(default_factory=dict)
     index: dict[str, str] = field(default_factory=dict)
@@ -38,7 +38,7 @@ class _Server:
 
 
 class RemoteSchemas:
-    """By server: the Service of one or more APIServices. `generation` changes with what is said."""
+    """The documents by backing Service. `generation` changes when any of them does."""
 
     def __init__(self, seams: Seams, registered: Registered, peers: Peers) -> None:
         self._seams, self._registered, self._peers = seams, registered, peers
@@ -46,7 +46,7 @@ class RemoteSchemas:
         self.generation = 0
 
     async def refresh(self, path: str) -> None:
-        """Ask those whose answer is old. Who does not answer keeps its last one."""
+        """Fetch outdated documents. A server that does not respond keeps its last one."""
         form = V2 if path.startswith(V2) else V3
         behind: dict[object, list[ApiService]] = {}
         for service in self._registered.remote:
@@ -58,13 +58,13 @@ class RemoteSchemas:
         await asyncio.gather(*(self._ask(form, services) for services in behind.values()))
 
     def index(self) -> dict[str, str]:
-        """Version 3: `apis/GROUP/VERSION` -> the URL that the index gives, with its hash."""
+        """Map each `apis/GROUP/VERSION` to its hashed URL in the v3 index."""
         return {
             root: url for server in self._servers.values() for root, url in server.index.items()
         }
 
     def document(self, root: str) -> bytes | None:
-        """Version 3 of a server that has version 2 only; None: the server is to be asked."""
+        """Return a v3 document converted from v2, or None if the server serves v3 itself."""
         for server in self._servers.values():
             if root in server.made:
                 return server.made[root]
@@ -86,7 +86,7 @@ class RemoteSchemas:
             else:
                 await self._ask_v3(server, services)
         except (Unresolved, BackendError, TimeoutError, BadRequest, ValueError, TypeError) as error:
-            log.info("OpenAPI of %s is not known: %s", services[0].name, error)
+            log.info("failed to fetch the OpenAPI document of %s: %s", services[0].name, error)
         if before != (server.index, server.v2, server.made):
             self.generation += 1
 
@@ -117,7 +117,7 @@ class RemoteSchemas:
         if status != 200:
             return
         part = openapi.trimmed(json_codec.decode(body), [s.root for s in services])
-        openapi.encode_v2_protobuf(part)  # raises for what cannot be told in that form
+        openapi.encode_v2_protobuf(part)  # Raises if the document cannot be encoded.
         server.v2 = json_codec.encode(part)
 
     async def _get(self, service: ApiService, path: str) -> tuple[int, bytes]:

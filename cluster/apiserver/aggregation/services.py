@@ -1,6 +1,6 @@
-"""From a Service to an address that can be dialled: straight to a ready endpoint.
+"""Resolves a Service directly to the address of a ready endpoint.
 
-No proxy of a node is needed on the way, so a control plane without nodes can aggregate too.
+No node proxy is involved, so aggregation also works on a control plane without nodes.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SERVICES = "v1/services"
 
 
 class Unresolved(Exception):
-    """Nothing stands behind the Service; `reason` is the one of an APIService's condition."""
+    """The Service has no usable endpoint. `reason` is for the APIService's condition."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -26,23 +26,23 @@ class Unresolved(Exception):
 
 
 class Services:
-    """Reads what the watch caches hold."""
+    """Resolves Services from the watch caches."""
 
     def __init__(self, lookup: Lookup, slices: ResourceCache, randomness: Random) -> None:
         self._lookup, self._slices, self._randomness = lookup, slices, randomness
 
     def version(self, reference: ServiceReference) -> object:
-        """Changes when anything does that `addresses` depends on."""
+        """Return a value that changes whenever the inputs of `addresses` do."""
         service = self._lookup.cached(SERVICES, reference.namespace, reference.name)
         known = None if service is None else service["metadata"].get("resourceVersion")
         return known, tuple(entry.revision for entry in self._entries(reference))
 
     def pick(self, reference: ServiceReference) -> Address:
-        """One of them at random. Raises Unresolved."""
+        """Return a random endpoint. Raises Unresolved."""
         return self._randomness.choice(self.addresses(reference))
 
     def addresses(self, reference: ServiceReference) -> Sequence[Address]:
-        """Where to dial, never none. Raises Unresolved in upstream's words."""
+        """Return at least one endpoint. Raises Unresolved with upstream's message."""
         name, namespace = reference.name, reference.namespace
         service = self._lookup.cached(SERVICES, namespace, name)
         if service is None:

@@ -1,4 +1,5 @@
-"""The audit log: who did what, as an audit policy says (audit.k8s.io/v1).
+"""Audit logging according to an audit policy (audit.k8s.io/v1).
 
-Belongs here: which requests are noted and how much of them, the events, and the file.
+This package decides which requests are recorded and at what level, builds the events and writes
+them to the backends.
 """

@@ -1,4 +1,4 @@
-"""Where audit events go: a file, a server outside, or both."""
+"""The audit backends: a file, a webhook or both."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from cluster.apiserver.audit.webhook import AuditWebhook
 
 BATCH = "batch"
 Sent = asyncio.Future[Any]
-"""Done once an event has been taken, or given up. May raise ApiError: the request is refused."""
+"""Completes when an event is delivered or dropped. An ApiError rejects the request."""
 
 
 class Backend(Protocol):
-    """`put` never waits; what it gives back is what the request must wait for, if anything."""
+    """A backend. `put` never blocks, but may return a future that the request must await."""
 
     def start(self) -> None: ...
 
@@ -27,8 +27,7 @@ class Backend(Protocol):
 
 
 class Backends:
-    """All that the config names: `log` (see `AuditLog`), `webhook` (its
-    `mode`: batch, see `AuditWebhook`, or one of `BlockingWebhook`)."""
+    """The configured backends: `log` (`AuditLog`) and `webhook` (batch or blocking mode)."""
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
         self._all: list[Backend] = []
@@ -52,7 +51,7 @@ class Backends:
 
 
 def _webhook(seams: Seams, config: Mapping[str, Any]) -> Backend:
-    """Raises ValueError for a mode that there is not."""
+    """Build the webhook backend. Raises ValueError for an unknown mode."""
     mode = config.get("mode", BATCH)
     if mode in (BLOCKING, STRICT):
         return BlockingWebhook(seams, config)

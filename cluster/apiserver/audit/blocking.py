@@ -1,4 +1,4 @@
-"""Audit events for a server outside that requests wait for: one at a time, before the answer."""
+"""The blocking audit webhook, which sends each event before the request continues."""
 
 from __future__ import annotations
 
@@ -17,9 +17,11 @@ BLOCKING, STRICT = "blocking", "blocking-strict"
 
 
 class BlockingWebhook:
-    """Config: kubeconfig (a file), mode, initial_backoff_s. As upstream's modes of these names:
-    a request waits until its events have been taken, or refused too often. `blocking-strict`
-    refuses a request (500) whose RequestReceived event cannot be delivered."""
+    """Config: kubeconfig (a file), mode, initial_backoff_s.
+
+    As upstream, a request waits until its events are delivered or the retries are exhausted.
+    `blocking-strict` fails a request with a 500 if its RequestReceived event cannot be delivered.
+    """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
         self._strict = config["mode"] == STRICT
@@ -28,18 +30,18 @@ class BlockingWebhook:
 
     @property
     def dropped(self) -> int:
-        """Events that were refused to the end."""
+        """The number of events that could not be delivered."""
         return self._sender.dropped
 
     def start(self) -> None:
-        """Nothing runs by itself."""
+        """Do nothing, because there is no background task."""
 
     async def stop(self) -> None:
-        """What is on its way is given up: its request is, too."""
+        """Cancel the deliveries in progress, whose requests are also being cancelled."""
         await self._tasks.stop()
 
     def put(self, event: dict[str, Any]) -> asyncio.Task[None]:
-        """Begin to send; the request is to wait for the task, which may raise ApiError."""
+        """Start sending an event. The request must await the task, which may raise ApiError."""
         return self._tasks.run("audit event", self._send(event), expected=ApiError)
 
     async def _send(self, event: dict[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""The file that audit events go to: JSON lines, in batches, of bounded size and number."""
+"""The audit log file: JSON lines, written in batches and rotated by size."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ SIZE_BYTES, BACKUPS = 100 << 20, 10
 class AuditLog:
     """Config: log (a path), max_size_bytes, max_backups. Call `start`, and `stop` at the end.
 
-    Events wait in memory while a batch is written; what comes when too many wait is dropped and
-    counted: the log must not stop the server.
+    Events are buffered while a batch is written. When the buffer is full, new events are dropped
+    and counted, so that the log never blocks the server.
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
@@ -37,12 +37,12 @@ class AuditLog:
         self._tasks.keep("audit log", self._run)
 
     async def stop(self) -> None:
-        """Write what waits, then end."""
+        """Write the buffered events and stop."""
         await self._tasks.stop()
         self._write(self._taken())
 
     def put(self, event: dict[str, Any]) -> None:
-        """Never waits."""
+        """Buffer an event without blocking."""
         if len(self._waiting) >= BUFFERED:
             self.dropped += 1
             return
@@ -76,10 +76,10 @@ class AuditLog:
                 file.write(data)
         except OSError as error:
             self.dropped += len(events)
-            log.error("%d audit events are lost: %s", len(events), error)
+            log.error("failed to write %d audit events: %s", len(events), error)
 
     def _rotate(self, more_bytes: int) -> None:
-        """PATH.1 is the newest of the older files."""
+        """Rotate the file if it would grow too large. PATH.1 is the newest backup."""
         try:
             size = os.path.getsize(self._path)
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""Audit policies: the first rule that fits a request says how much of it is noted (pure)."""
+"""Audit policies. The first rule that matches a request sets its audit level. Pure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ FIELDS = {**_OMISSIONS, "rules": [_RULE]}
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """How much of a request is noted, and when."""
+    """A request's audit level and omitted stages."""
 
     level: str
     omitted: frozenset[str] = frozenset()
@@ -43,7 +43,7 @@ class Verdict:
 
 
 class Policy:
-    """From a Policy object. Raises ValueError for what is none."""
+    """A parsed Policy object. Raises ValueError if it is invalid."""
 
     def __init__(self, document: Object) -> None:
         config_files.check_kind(document, "Policy", [API_VERSION])
@@ -52,7 +52,7 @@ class Policy:
         self._verdicts = [_verdict(rule, document, omitted) for rule in self._rules]
 
     def of(self, asked: Attributes) -> Verdict:
-        """What fits no rule is not noted."""
+        """Return the verdict for a request. Requests that match no rule are not audited."""
         for rule, verdict in zip(self._rules, self._verdicts, strict=True):
             if _fits(rule, asked):
                 return verdict
@@ -60,7 +60,7 @@ class Policy:
 
 
 def load(path: str) -> Policy:
-    """From a file. Raises OSError and ValueError."""
+    """Load a policy file. Raises OSError or ValueError."""
     return config_files.read(Path(path).read_bytes(), path, Policy, FIELDS, lenient=True)
 
 
@@ -103,7 +103,7 @@ def _names(entry: Object, asked: Attributes) -> bool:
 
 
 def _resource(pattern: str, asked: Attributes) -> bool:
-    """ "pods" is not its subresources; "pods/*" and "*/status" are the ones one expects."""
+    """Match a resource pattern. "pods" excludes subresources; use "pods/*" or "*/status"."""
     if pattern in ("*", asked.full_resource):
         return True
     plural, slash, sub = pattern.partition("/")

@@ -1,4 +1,4 @@
-"""Audit events: one for each stage of a request that the policy lets through."""
+"""Builds audit events, one for each stage of a request that the policy includes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ MAX_ID_CHARS = 64
 
 
 class Auditor:
-    """Begins a record for each request; None for those that are not noted."""
+    """Starts a record for each audited request."""
 
     def __init__(self, policy: Policy, log: Backend, seams: Seams) -> None:
         self._policy, self.log, self._seams = policy, log, seams
@@ -45,7 +45,7 @@ class Auditor:
 
 
 class Record:
-    """One request. `annotations` are added to what follows."""
+    """The audit record of one request. `annotations` are added to later events."""
 
     def __init__(
         self,
@@ -71,26 +71,26 @@ class Record:
         self.annotations["authorization.k8s.io/reason"] = decision.reason
 
     def acting_as(self, user: User, constraint: str) -> None:
-        """`constraint`: the verb that allows it, if that is one of constrained impersonation."""
+        """Record impersonation. `constraint` is the verb of a constrained impersonation."""
         self._base["impersonatedUser"] = user.to_info()
         if constraint:
             self._base["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def open_stream(self, status: int, headers: Headers) -> Stream:
-        """In place of the request's own: an answer that goes on has a stage of its own."""
+        """Wrap the request's `open_stream` to record the ResponseStarted stage."""
         self._started = True
         self.stage(STARTED, responseStatus={"metadata": {}, "code": status})
         return self._open(status, headers)
 
     def take_over(self, headers: Headers) -> Link:
-        """In place of the request's own: another protocol begins."""
+        """Wrap the request's `take_over` to record the ResponseStarted stage."""
         assert self._take is not None
         self._switched = True
         self.stage(STARTED, responseStatus={"metadata": {}, "code": 101})
         return self._take(headers)
 
     def watch_stream(self) -> None:
-        """Note when the answer begins to stream."""
+        """Install the wrappers that record when the response starts to stream."""
         self._open, self._take = self._request.open_stream, self._request.take_over
         self._request.open_stream = self.open_stream
         if self._take is not None:
@@ -126,8 +126,7 @@ class Record:
             self._sent.append(sent)
 
     async def settled(self) -> None:
-        """Wait for what must be noted before the request goes on. Raises ApiError if it must not
-        go on."""
+        """Wait for blocking backends. Raises ApiError if the request must not continue."""
         while self._sent:
             await self._sent.pop()
 
@@ -138,7 +137,7 @@ class Record:
             media_type = body_type(self._request.headers.get("content-type", ""))
             return bodies.decode(self._request.body, media_type, "object")
         except (ApiError, MachineryError):
-            return None  # what cannot be read cannot be noted
+            return None  # An unreadable body is not recorded.
 
     def _trimmed(self, obj: Object) -> Object:
         if not self._verdict.omit_managed_fields or not isinstance(obj.get("metadata"), dict):

@@ -1,4 +1,4 @@
-"""EventLists to a server outside, again with back-off if they are refused."""
+"""Sends EventLists to an audit webhook, with retries and back-off."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from cluster.apiserver.remote import KubeconfigWebhook, RemoteError
 log = logging.getLogger(__name__)
 
 ATTEMPTS, INITIAL_BACKOFF_S, FACTOR = 5, 10.0, 1.5
-"""Upstream's --audit-webhook-initial-backoff and what follows from it."""
+"""Upstream's --audit-webhook-initial-backoff and its retry policy."""
 
 
 class Sender:
-    """Config: kubeconfig (a file), initial_backoff_s. `dropped` counts what was never taken."""
+    """Config: kubeconfig (a file), initial_backoff_s. `dropped` counts undelivered events."""
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises OSError without the file."""
+        """Raises OSError if the kubeconfig cannot be read."""
         self._seams = seams
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"])
         self._backoff_s = float(config.get("initial_backoff_s") or INITIAL_BACKOFF_S)
         self.dropped = 0
 
     async def send(self, events: list[dict[str, Any]], attempts: int = ATTEMPTS) -> bool:
-        """Whether they were taken."""
+        """Send events, and return whether they were accepted."""
         body = {
             "kind": "EventList",
             "apiVersion": policy.API_VERSION,
@@ -40,7 +40,7 @@ class Sender:
                 await self._webhook.tell(body)
                 return True
             except RemoteError as error:
-                log.warning("the audit webhook does not take %d events: %s", len(events), error)
+                log.warning("failed to send %d events to the audit webhook: %s", len(events), error)
             if attempt < attempts - 1:
                 await self._seams.clock.sleep(delay_s)
                 delay_s *= FACTOR

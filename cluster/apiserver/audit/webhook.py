@@ -1,4 +1,4 @@
-"""Audit events for a server outside: EventLists, in batches, never in the way of requests."""
+"""The batching audit webhook, which never blocks requests."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ QPS, BURST = 10.0, 15
 
 
 class AuditWebhook:
-    """Config: kubeconfig (a file), buffer_size, batch_max_size, batch_max_wait_s, throttle_qps,
-    throttle_burst, initial_backoff_s.
+    """Sends events in batches. Events are dropped and counted on overflow or final failure.
 
-    What comes when too much waits, and what is refused to the end, is dropped and counted.
+    Config: kubeconfig (a file), buffer_size, batch_max_size, batch_max_wait_s, throttle_qps,
+    throttle_burst, initial_backoff_s.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises OSError without the file."""
+        """Raises OSError if the kubeconfig cannot be read."""
         self._seams = seams
         self._sender = Sender(seams, config)
         self._buffered = int(config.get("buffer_size") or BUFFERED)
@@ -46,7 +46,7 @@ class AuditWebhook:
         self._tasks.keep("audit webhook", self._run)
 
     async def stop(self) -> None:
-        """Send what waits, once, then end."""
+        """Try once to send the buffered events, and stop."""
         await self._tasks.stop()
         while self._waiting:
             if not await self._sender.send(self._taken(), attempts=1):
@@ -54,7 +54,7 @@ class AuditWebhook:
                 return
 
     def put(self, event: dict[str, Any]) -> None:
-        """Never waits."""
+        """Buffer an event without blocking."""
         if len(self._waiting) >= self._buffered:
             self._overflowed += 1
             return
@@ -73,12 +73,12 @@ class AuditWebhook:
                 batch = self._taken()
                 try:
                     await self._sender.send(batch)
-                except asyncio.CancelledError:  # it goes out with what is left
+                except asyncio.CancelledError:  # `stop` sends it with the rest.
                     self._waiting.extendleft(reversed(batch))
                     raise
 
     async def _until_due(self) -> None:
-        """Until there is a whole batch, or the wait is over."""
+        """Wait for a full batch or the maximum wait."""
         self._full.clear()
         if len(self._waiting) >= self._size:
             return

@@ -1,5 +1,1 @@
-"""Authentication: who asks?
-
-Belongs here: one file for each way to prove who one is, and speaking for others (impersonation).
-Does not: what they may do (`authz`).
-"""
+"""Authentication, with one module per method, and impersonation. Authorization is in `authz`."""

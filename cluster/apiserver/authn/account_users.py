@@ -1,4 +1,4 @@
-"""Service accounts as users: their names and groups (pure)."""
+"""The user names and groups of service accounts. Pure."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ def username(namespace: str, name: str) -> str:
 
 
 def groups(namespace: str) -> tuple[str, ...]:
-    """That every service account of a namespace is in."""
+    """Return the groups of every service account in a namespace."""
     return ALL_GROUP, f"{ALL_GROUP}:{namespace}"
 
 
 def account(user: str) -> tuple[str, str]:
-    """The namespace and the name of a service account, by the name of its user; else ""."""
+    """Return the namespace and name of a service account user, or ("", "")."""
     if not user.startswith(PREFIX):
         return "", ""
     namespace, _, name = user.removeprefix(PREFIX).partition(":")

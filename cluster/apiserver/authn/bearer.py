@@ -1,4 +1,4 @@
-"""`Authorization: Bearer TOKEN`: several kinds of tokens, each with its own authenticator."""
+"""Bearer token authentication, with one authenticator per kind of token."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ SCHEME = "bearer"
 
 
 class TokenChain:
-    """Asks each in turn; a token that one finds invalid may still be another's."""
+    """Tries each authenticator in turn, since a token invalid for one may be another's."""
 
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
-        """None for a token that nobody knows. Raises InvalidToken."""
+        """Identify a token, or return None if it is unknown. Raises InvalidToken."""
         problems: list[str] = []
         for authenticator in self._authenticators:
             try:
@@ -37,7 +37,7 @@ class TokenChain:
 
 
 class BearerAuthenticator:
-    """A token that is given and not valid is refused: nobody falls back to being anonymous."""
+    """Rejects an invalid token instead of treating the request as anonymous."""
 
     def __init__(self, tokens: TokenChain, audiences: tuple[str, ...]) -> None:
         self._tokens, self._audiences = tokens, audiences
@@ -53,11 +53,11 @@ class BearerAuthenticator:
             raise status.unauthorized() from None
         if found is None:
             raise status.unauthorized()
-        request.headers.pop("authorization", None)  # nobody behind us needs it
+        request.headers.pop("authorization", None)  # Nothing downstream needs it.
         return found.user
 
 
 def given(request: Request) -> str:
-    """The bearer token of a request, or ""."""
+    """Return a request's bearer token, or ""."""
     scheme, _, token = request.headers.get("authorization", "").partition(" ")
     return token.strip() if scheme.lower() == SCHEME else ""

@@ -1,4 +1,4 @@
-"""Bootstrap tokens: secrets bootstrap-token-ID in kube-system, for nodes that join."""
+"""Bootstrap tokens for joining nodes, from the Secrets bootstrap-token-ID in kube-system."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DEFAULT_GROUP = "system:bootstrappers"
 
 
 class BootstrapTokens:
-    """Each secret holds token-id, token-secret, usage-bootstrap-authentication: "true"."""
+    """Each Secret has token-id, token-secret and usage-bootstrap-authentication: "true"."""
 
     def __init__(self, lookup: Lookup, clock: Clock) -> None:
         self._lookup, self._clock = lookup, clock

@@ -1,4 +1,4 @@
-"""All authenticators in a row, and nobody at the end."""
+"""Runs all authenticators in order, with anonymous access as the fallback."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from cluster.machinery import status
 
 
 class AuthenticatorChain:
-    """The first that knows the client decides; 401 if none does and `nobody` may not ask for the
-    path.
+    """The first authenticator that identifies the client wins.
+
+    If none does, the response is a 401 unless `nobody` allows anonymous access to the path.
     """
 
     def __init__(

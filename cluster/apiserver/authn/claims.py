@@ -1,7 +1,7 @@
-"""From the claims of a verified token to a user, as a JWTAuthenticator says (pure).
+"""Maps the claims of a verified token to a user, as a JWTAuthenticator specifies. Pure.
 
-Claims are taken as they are, with a prefix, or by expressions in CEL over `claims`; rules about
-`claims` and about the `user` that they make refuse tokens.
+Claims are used directly, with a prefix, or through CEL expressions over `claims`. Validation rules
+on `claims` and on the resulting `user` can reject a token.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ class _Rule:
 
 
 class ClaimMappings:
-    """One for each issuer."""
+    """The claim mappings of one issuer."""
 
     def __init__(self, config: Object) -> None:
-        """`config`: an entry of `jwt`. Raises ValueError for what cannot be used."""
+        """`config` is an entry of `jwt`. Raises ValueError if it is invalid."""
         mappings = config.get("claimMappings") or {}
         self._username = _Source("username", mappings.get("username") or {})
         self._groups = _Source("groups", mappings.get("groups") or {})
@@ -46,7 +46,7 @@ class ClaimMappings:
         self._refuse_unverified_email(config)
 
     def _refuse_unverified_email(self, config: Object) -> None:
-        """Who names users by their mail address says what becomes of addresses not verified."""
+        """Require a check of `email_verified` if the user name comes from `email`."""
         expression = self._username.expression
         if "claims.email" not in expression.replace("claims.email_verified", ""):
             return
@@ -63,7 +63,7 @@ class ClaimMappings:
         return (config.get("claimMappings") or {}).get("extra") or ()
 
     def user(self, claims: Object) -> User:
-        """Raises InvalidToken, with the reason for the log."""
+        """Map claims to a user. Raises InvalidToken with a reason for the log."""
         for name, value in self._required:
             if claims.get(name) != value:
                 raise InvalidToken(f"oidc: required claim {name} is not {value!r}")
@@ -114,7 +114,7 @@ class ClaimMappings:
 
 
 class _Source:
-    """A claim with a prefix, or an expression; false for neither."""
+    """A claim with a prefix, or an expression. It is false if neither is set."""
 
     def __init__(self, what: str, config: Object) -> None:
         self.claim, self.prefix = str(config.get("claim") or ""), str(config.get("prefix") or "")

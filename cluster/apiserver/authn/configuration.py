@@ -1,7 +1,7 @@
-"""AuthenticationConfiguration: issuers of tokens, and who may come without credentials.
+"""AuthenticationConfiguration: token issuers and anonymous access.
 
-A file of apiserver.config.k8s.io (v1, v1beta1) that is followed while the server runs; the older
-settings (`oidc`, as upstream's --oidc-* flags) are the same in another form.
+The file (apiserver.config.k8s.io v1 or v1beta1) is reloaded while the server runs. The older `oidc`
+settings, like upstream's --oidc-* flags, are converted to the same form.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ FIELDS = {"jwt": [_JWT], "anonymous": {"enabled": bool, "conditions": [strings("
 
 @dataclass(frozen=True)
 class Anonymous:
-    """`paths`: the only ones that are open to anonymous users; empty: all are."""
+    """Anonymous access. If `paths` is not empty, only those paths allow it."""
 
     enabled: bool = True
     paths: frozenset[str] = frozenset()
@@ -59,8 +59,10 @@ class Authentication:
 
 
 def parse(text: bytes, path: str, seams: Seams, own: str) -> Authentication:
-    """From the text of a file; `own`: the issuer of service accounts' tokens. Raises ValueError,
-    LookupError, TypeError."""
+    """Parse a file. `own` is the service account issuer.
+
+    Raises ValueError, LookupError or TypeError.
+    """
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     issuers = [JwtIssuer(seams, entry) for entry in document.get("jwt") or ()]
     urls = [issuer.url for issuer in issuers]
@@ -80,9 +82,11 @@ def _anonymous(config: Object) -> Anonymous:
 
 
 def of_flags(config: Object) -> Object:
-    """The entry of `jwt` that says what these settings say: issuer_url, client_id, username_claim
-    (sub), username_prefix (issuer_url#, unless the claim is email; "-" for none), groups_claim,
-    groups_prefix, required_claims, ca_file, signing_algs (RS256).
+    """Convert the `oidc` settings to an entry of `jwt`.
+
+    They are issuer_url, client_id, username_claim (sub), username_prefix (issuer_url#, unless the
+    claim is email; "-" for none), groups_claim, groups_prefix, required_claims, ca_file and
+    signing_algs (RS256).
     """
     url, claim = str(config["issuer_url"]), str(config.get("username_claim") or "sub")
     prefix = config.get("username_prefix", "" if claim == "email" else f"{url}#")
@@ -108,10 +112,10 @@ def of_flags(config: Object) -> Object:
 
 
 class Configured:
-    """The issuers and the anonymous that are in use; a file's are exchanged when it changes."""
+    """The current issuers and anonymous settings, which are replaced when the file changes."""
 
     def __init__(self, seams: Seams, settings: ApiServerSettings, own: str) -> None:
-        """`oidc` and `anonymous`, or `authentication_config` for both. `own`: see `parse`."""
+        """Read `oidc` and `anonymous`, or `authentication_config`. For `own`, see `parse`."""
         self._seams, self.path, self._own = seams, settings.authentication_config, own
         if self.path and settings.oidc:
             raise ValueError("authentication_config and oidc are mutually exclusive")
@@ -126,14 +130,14 @@ class Configured:
                 raise ValueError("anonymous is set here and in the authentication_config")
 
     async def use(self, text: bytes) -> None:
-        """What the file says now."""
+        """Apply the file's new contents."""
         self._take(parse(text, self.path, self._seams, self._own))
 
     def _take(self, found: Authentication) -> None:
         self.issuers, self.anonymous = found.issuers, found.anonymous or self._usual
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
-        """By the issuer that the token names, and no other."""
+        """Verify a token with the issuer that it names."""
         for issuer in self.issuers:
             found = await issuer.check(token, audiences)
             if found is not None:

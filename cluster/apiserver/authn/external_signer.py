@@ -1,7 +1,7 @@
-"""Tokens of service accounts that a program behind a Unix socket signs (ExternalJWTSigner v1).
+"""Signs service account tokens through an ExternalJWTSigner v1 plugin on a Unix socket.
 
-So the key can stay in a hardware module or with a cloud. The program also tells the keys that are
-believed: at the start, as often as it asks for, and when a token names an unknown one.
+This lets the key stay in an HSM or a cloud KMS. The plugin also provides the trusted keys, which
+are fetched at startup, at its refresh interval, and when a token names an unknown key.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ log = logging.getLogger(__name__)
 SERVICE = "/v1.ExternalJWTSigner/"
 TIMEOUT_S, RETRY_S = 10.0, 10.0
 LEAST_APART_S = 1.0
-"""Between two looks for unknown keys: tokens with made-up ids cost the program little."""
+"""The minimum interval between key fetches, which limits the load from forged key IDs."""
 MAX_ID_CHARS = 1024
 ALGORITHMS = frozenset({"RS256", "ES256", "ES384", "ES512"})
 MIN_LIFE_S = 600
 
 
 class SignerError(Exception):
-    """The program does not answer, or answers what cannot be."""
+    """The plugin did not respond, or its response is invalid."""
 
 
 class ExternalSigner:
-    """`endpoint`: the path of its socket."""
+    """The plugin's client. `endpoint` is the path of its socket."""
 
     def __init__(self, endpoint: str, seams: Seams) -> None:
         self._endpoint, self._clock = endpoint, seams.clock
@@ -79,7 +79,7 @@ class ExternalSigner:
         return token
 
     async def _check(self, token: str) -> None:
-        """What nobody would believe is given to nobody."""
+        """Verify a newly signed token, so that an invalid one is never issued."""
         header = jwt.header_unverified(token)
         key_id = header.get("kid")
         if header.get("typ") != "JWT" or not isinstance(key_id, str) or not _is_id(key_id):
@@ -99,10 +99,10 @@ class ExternalSigner:
             try:
                 await self._learn()
             except SignerError as error:
-                log.warning("the keys of the signer of tokens: %s", error)
+                log.warning("failed to fetch the token signer's keys: %s", error)
 
     async def _learn(self) -> None:
-        """The keys, and how long tokens may live."""
+        """Fetch the keys and the maximum token lifetime."""
         self._looked_s = self._clock.now()
         about = await self._call("Metadata", pb.MetadataRequest(), pb.MetadataResponse)
         if about.max_token_expiration_seconds < MIN_LIFE_S:

@@ -1,4 +1,4 @@
-"""Impersonate-User, -Group, -Uid, -Extra-KEY: act as another, where one may `impersonate`."""
+"""Impersonation through the Impersonate-User, -Group, -Uid and -Extra-KEY headers."""
 
 from __future__ import annotations
 
@@ -20,21 +20,22 @@ REMEMBERED = 4096
 
 
 class Impersonated(NamedTuple):
-    """`constraint`: the verb that allowed it, if that was not `impersonate` itself."""
+    """The impersonated user. `constraint` is the authorizing verb unless it is `impersonate`."""
 
     user: User
     constraint: str
 
 
 def wanted(request: Request) -> bool:
-    """Whether the request has such headers that say something; most have none."""
+    """Whether the request has a non-empty impersonation header."""
     names = [name for name in request.headers if name.startswith(PREFIX)]
     return any(request.headers[name] for name in names)
 
 
 class Impersonation:
-    """Who may act as whom. The mode that was right for a user is the first to be tried next time,
-    so that most requests need no more questions than that mode has.
+    """Authorizes impersonation.
+
+    The mode that last worked for a user is tried first, which keeps the number of checks low.
     """
 
     def __init__(self, authorizer: Authorizer) -> None:
@@ -43,7 +44,7 @@ class Impersonation:
         self._attempts: Counter[tuple[str, str]] = Counter()
 
     async def of(self, request: Request, asked: Attributes) -> Impersonated:
-        """Whom the request is to be served as. 403 if its user may not, 400 for half a request."""
+        """Return the user to act as. Raises a 403, or a 400 for incomplete headers."""
         user = _asked(request)
         refused: ApiError | None = None
         for mode in self._modes(asked.user, user):
@@ -56,7 +57,7 @@ class Impersonation:
             _take(request)
             return Impersonated(completed(mode, user), mode.verb if mode.name else "")
         self._attempts["", "denied"] += 1
-        assert refused is not None, "the last mode is for everybody"
+        assert refused is not None, "the last mode applies to every user"
         raise refused
 
     def _modes(self, user: User, other: User) -> Sequence[Mode]:
@@ -81,7 +82,7 @@ class Impersonation:
                     raise refusal(each, decision.reason)
 
     def metrics(self) -> list[str]:
-        """Lines for Prometheus."""
+        """Return the metrics as lines of Prometheus text."""
         name = "apiserver_impersonation_attempts_total"
         return [f"# TYPE {name} counter"] + [
             f'{name}{{mode="{mode}",decision="{decision}"}} {count}'
@@ -103,6 +104,6 @@ def _asked(request: Request) -> User:
 
 
 def _take(request: Request) -> None:
-    """Out of the request: nobody behind us is to see that somebody acts as another."""
+    """Remove the impersonation headers, so that they are not forwarded."""
     for name in [name for name in request.headers if name.startswith(PREFIX)]:
         del request.headers[name]

@@ -1,7 +1,7 @@
-"""The ways to act as somebody else, and what each of them needs permission for (pure).
+"""The impersonation modes, and the permissions that each requires. Pure.
 
-The first four are constrained: they need one permission for whom, `impersonate:MODE`, and one for
-what is done that way, `impersonate-on:MODE:VERB`. The last, `impersonate`, is for everything.
+The first four are constrained. They need one permission for the identity, `impersonate:MODE`, and
+one for the action, `impersonate-on:MODE:VERB`. The last, `impersonate`, allows everything.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ AUTHENTICATION_GROUP = "authentication.k8s.io"
 OWN_NODE = "authentication.kubernetes.io/node-name"
 KEYS = "authentication.kubernetes.io/associated-node-keys"
 MANY = 4
-"""So many groups, or extra values, are asked for by one `*` before each by itself."""
+"""With this many groups or extra values, a single `*` check is tried first."""
 
 
 class Mode(NamedTuple):
-    """`suits`: whether it is for this one (first) when that one (second) asks."""
+    """A mode. `suits(wanted, user)` says whether it applies."""
 
     name: str
     suits: Callable[[User, User], bool]
@@ -42,14 +42,14 @@ class Mode(NamedTuple):
 
 
 class Needed(NamedTuple):
-    """Permissions: all of `each`, or `whole` alone."""
+    """The required permissions: all of `each`, or `whole` alone."""
 
     each: tuple[Attributes, ...]
     whole: Attributes | None = None
 
 
 def _is_own_node(wanted: User, user: User) -> bool:
-    """The node of the pod that asks."""
+    """Whether `wanted` is the node on which the requesting pod runs."""
     names = dict(user.extra).get(OWN_NODE) or ()
     return _is_node(wanted, user) and bool(account(user.name)[0]) and names == (_node(wanted.name),)
 
@@ -76,7 +76,7 @@ MODES = (
 
 
 def needed(mode: Mode, asked: Attributes, wanted: User) -> Iterator[Needed]:
-    """For the request `asked` as the user `wanted`. Raises ApiError for what is never allowed."""
+    """Yield the permissions needed to make `asked` as `wanted`. Raises ApiError if forbidden."""
     user = asked.user
     if mode.name == "associated-node":
         keys = tuple(sorted(key for key, _ in user.extra))
@@ -127,7 +127,7 @@ def _extra(mode: Mode, may: Attributes, wanted: User) -> Needed:
 
 
 def _why_no_extra(wanted: User) -> str:
-    """What is wrong with its keys and values, or ""."""
+    """Return what is invalid about the user's extra keys and values, or ""."""
     for key, values in wanted.extra:
         errors = ErrorList()
         domains.prefixed_path(key, "key", errors)
@@ -141,7 +141,7 @@ def _why_no_extra(wanted: User) -> str:
 
 
 def completed(mode: Mode, wanted: User) -> User:
-    """With the groups that every user, every node and every service account is in."""
+    """Add the implicit groups of users, nodes and service accounts."""
     groups = list(wanted.groups)
     namespace, _ = account(wanted.name)
     if namespace and not groups:
@@ -156,7 +156,7 @@ def completed(mode: Mode, wanted: User) -> User:
 
 
 def _node(name: str) -> str:
-    """The name of a node, by that of its user; else ""."""
+    """Return the node name in a node's user name, or ""."""
     node = name.removeprefix(NODE)
     return "" if node == name or formats.subdomain(node) else node
 

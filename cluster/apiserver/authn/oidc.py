@@ -1,4 +1,4 @@
-"""ID tokens of an OpenID Connect issuer: its keys are discovered, fetched, and kept."""
+"""Verifies the ID tokens of an OpenID Connect issuer, whose keys are discovered and cached."""
 
 from __future__ import annotations
 
@@ -20,17 +20,19 @@ log = logging.getLogger(__name__)
 
 DISCOVERY = "/.well-known/openid-configuration"
 REFETCH_S = 10.0
-"""The least time between two fetches: tokens with made-up key ids cost the issuer nothing."""
+"""The minimum interval between key fetches, which limits the load from forged key IDs."""
 LEEWAY_S = 10.0
 
 
 class JwtIssuer:
-    """One entry of an AuthenticationConfiguration's `jwt`; `signingAlgorithms` is ours, for the
-    older settings: the file has whatever the issuer's keys are for.
+    """One entry of `jwt` in an AuthenticationConfiguration.
+
+    `signingAlgorithms` is an internal field for the older settings. Issuers from the file accept
+    any algorithm that their keys support.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises KeyError and ValueError for a config that cannot work."""
+        """Raises KeyError or ValueError for an invalid config."""
         issuer = config["issuer"]
         self._seams, self.url = seams, str(issuer["url"])
         self._discovery = str(issuer.get("discoveryURL") or self.url.rstrip("/") + DISCOVERY)
@@ -49,13 +51,13 @@ class JwtIssuer:
         self._keys: list[jwt.VerifyingKey] = []
         self._fetched_s = float("-inf")
         self.key_set = ""
-        """As the issuer told it last."""
+        """The key set as it was last fetched."""
         self.fetches: dict[Literal["success", "failure"], float] = {}
-        """The wall time of the last fetch that succeeded, and that failed."""
+        """The wall times of the last successful and the last failed fetch."""
         self._lock = asyncio.Lock()
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
-        """None for tokens of other issuers. Raises InvalidToken."""
+        """Verify a token, or return None for another issuer's. Raises InvalidToken."""
         try:
             if jwt.claims_unverified(token).get("iss") != self.url:
                 return None
@@ -79,7 +81,7 @@ class JwtIssuer:
             raise InvalidToken(f"oidc: {error}") from error
 
     async def _fetch(self) -> None:
-        """The issuer's keys anew, unless that was just done."""
+        """Fetch the issuer's keys, unless they were fetched very recently."""
         async with self._lock:
             now_s = self._seams.clock.now()
             if now_s - self._fetched_s < REFETCH_S:
@@ -88,7 +90,7 @@ class JwtIssuer:
             try:
                 self._keys = await self._fetched()
             except (remote.RemoteError, BadRequest) as error:
-                log.warning("oidc: the keys of %s cannot be fetched: %s", self.url, error)
+                log.warning("oidc: failed to fetch the keys of %s: %s", self.url, error)
                 self.fetches["failure"] = self._seams.clock.wall()
             else:
                 self.fetches["success"] = self._seams.clock.wall()

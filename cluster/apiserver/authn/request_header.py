@@ -1,4 +1,4 @@
-"""Users whom a front proxy vouches for, in headers (upstream's --requestheader-* flags)."""
+"""Authenticates users through a front proxy's headers (upstream's --requestheader-* flags)."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cluster.http.messages import Request
 
 
 class FrontProxyAuthenticator:
-    """Believes the headers of whoever has a certificate of the proxies' own authority.
+    """Trusts the headers of clients with a certificate from the front proxy CA.
 
-    Config: ca (a file), allowed_names (empty: all), username_headers, uid_headers,
-    group_headers, extra_header_prefixes. The headers are taken out of every request that
-    carries them, so that nobody behind this server is misled by a stranger's.
+    Config: ca (a file), allowed_names (empty allows all), username_headers, uid_headers,
+    group_headers, extra_header_prefixes. The headers are removed from every request, so that forged
+    ones never reach a backend.
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
@@ -63,5 +63,5 @@ def _lower(names: Sequence[str]) -> tuple[str, ...]:
 
 
 def _first(headers: Mapping[str, Sequence[str]], names: Sequence[str]) -> str:
-    """The first value of the first of these headers that has one."""
+    """Return the first value of the first of these headers that is not empty."""
     return next((headers[name][0] for name in names if name in headers and headers[name][0]), "")

@@ -1,4 +1,4 @@
-"""Tokens of service accounts: signed here, and believed while what they are bound to lives."""
+"""Issues and verifies service account tokens, which are valid while their bound objects exist."""
 
 from __future__ import annotations
 
@@ -26,18 +26,17 @@ LEGACY_ISSUER = "kubernetes/serviceaccount"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 LEGACY_TYPE = "kubernetes.io/service-account-token"
 INJECTED_S = 3607
-"""What the tokens ask for that admission gives to pods; nobody else asks for that."""
+"""The lifetime that admission requests for pod tokens, which identifies such requests."""
 YEAR_S = 365 * 24 * 3600
 LEEWAY_S = 60.0
-"""How long a token outlives the deletion timestamp of its pod, as upstream has it."""
+"""How long a token stays valid after its pod's deletion timestamp, as upstream."""
 REMEMBERED = 4096
 EXTRA = "authentication.kubernetes.io/"
 
 
 @dataclass(frozen=True)
 class Binding:
-    """The object that a token lives and dies with; `uid` is "" for the node of a pod that is gone
-    already."""
+    """The object that a token is bound to. `uid` is "" for a pod's node that no longer exists."""
 
     kind: str
     name: str
@@ -45,8 +44,7 @@ class Binding:
 
 
 class Issued(NamedTuple):
-    """`expires_s`: when it is to be replaced, in seconds of the epoch; `id`: what requests with it
-    are known by."""
+    """An issued token, the Unix time at which to renew it, and its credential ID."""
 
     token: str
     expires_s: float
@@ -54,8 +52,10 @@ class Issued(NamedTuple):
 
 
 class Issuer:
-    """Config: issuer (a URL), audiences (the API server's own; the issuer by default),
-    extend_expiration (false): see `life_s`.
+    """Issues tokens.
+
+    Config: issuer (a URL), audiences (the API server's own; the issuer by default), and
+    extend_expiration (false; see `life_s`).
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any], signer: Signer) -> None:
@@ -64,16 +64,17 @@ class Issuer:
         self._seams, self.signer = seams, signer
         self._extends = bool(config.get("extend_expiration"))
         self.uses = Counter(stale=0, valid=0)
-        """Of pods' tokens; a stale one was to be replaced: its program does not read it again."""
+        """The uses of pod tokens. A stale token is one that its program has failed to reload."""
 
     def metrics(self) -> list[str]:
-        """Lines for Prometheus."""
+        """Return the metrics as lines of Prometheus text."""
         uses = [f"serviceaccount_{kind}_tokens_total {n}" for kind, n in self.uses.items()]
         return [*self.signer.metrics(), *uses]
 
     def life_s(self, seconds: int, audiences: Sequence[str], binding: Binding | None) -> int:
-        """How long a token is good for that is to be replaced after `seconds`. If it is extended,
-        programs that read the token of their pod once, when they start, go on working for a year.
+        """Return the actual lifetime of a token that is requested for `seconds`.
+
+        With extension, a pod's token lasts a year, for programs that read it only once.
         """
         is_of_pod = binding is not None and binding.kind == "Pod" and seconds == INJECTED_S
         if not (self._extends and is_of_pod and {*audiences} <= {*self.audiences}):
@@ -122,7 +123,7 @@ def _uuid(data: bytes) -> str:
 
 @dataclass(slots=True)
 class Bound:
-    """An object that a token lives and dies with; `seen`: how it was when it was last looked at."""
+    """An object that a token is bound to. `seen` is its cache entry at the last check."""
 
     resource: str
     namespace: str
@@ -132,7 +133,7 @@ class Bound:
 
 
 class Holder(NamedTuple):
-    """Whom a token stands for; `stale_s`: when it was to be replaced, if it goes on after that."""
+    """A token's user. `stale_s` is when an extended token should have been renewed."""
 
     user: User
     bound: tuple[Bound, ...]
@@ -140,7 +141,7 @@ class Holder(NamedTuple):
 
 
 class ServiceAccountTokens:
-    """Signatures are remembered, what tokens are bound to is looked up each time."""
+    """Verifies tokens. Signatures are cached, but bound objects are checked every time."""
 
     def __init__(
         self,
@@ -149,14 +150,14 @@ class ServiceAccountTokens:
         seams: Seams,
         used: Callable[[Claims], None] = lambda _: None,
     ) -> None:
-        """`used` is told the secret whose token is used."""
+        """`used` is called with the Secret of each legacy token that is used."""
         self._used = used
         self._issuer, self._lookup, self._clock = issuer, lookup, seams.clock
         self._verified: dict[str, Claims] = {}
         self._holders: dict[str, Holder] = {}
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
-        """None for tokens of other issuers. Raises InvalidToken."""
+        """Verify a token, or return None for another issuer's. Raises InvalidToken."""
         claims = self._verified.get(token) or await self._claims(token)
         if claims is None:
             return None
@@ -204,7 +205,7 @@ class ServiceAccountTokens:
             raise InvalidToken("service account token is not valid yet")
 
     async def _refuse_gone(self, bound: Bound) -> None:
-        """The object is the one that the token was bound to, and is not gone."""
+        """Reject a token whose bound object was deleted or replaced."""
         place = bound.resource, bound.namespace, bound.name
         entry = self._lookup.entry(*place)
         if entry is not None and entry is bound.seen:
@@ -221,7 +222,7 @@ class ServiceAccountTokens:
         bound.seen = None if deleted else entry
 
     async def _legacy(self, token: str, claims: Claims, audiences: tuple[str, ...]) -> Identified:
-        """A token that a secret holds; it lives as long as the secret and the account."""
+        """Verify a token from a Secret, which is valid while the Secret and the account exist."""
         start = f"{LEGACY_ISSUER}/"
         namespace, secret_name, name, uid = (
             str(claims.get(start + part, ""))
@@ -244,7 +245,7 @@ class ServiceAccountTokens:
 
 
 def _holder(claims: Claims) -> Holder:
-    """As the claims say. Raises InvalidToken."""
+    """Build the holder from a token's claims. Raises InvalidToken."""
     private = claims.get(PRIVATE)
     if not isinstance(private, dict) or not isinstance(private.get("serviceaccount"), dict):
         raise InvalidToken("the token has no claims of a service account")

@@ -1,4 +1,4 @@
-"""Who signs the tokens of service accounts, and whose signatures are believed."""
+"""The signers of service account tokens, and the keys that are trusted."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.jwt import VerifyingKey
 
 
 class Signer(Protocol):
-    """`keys`: all that are believed; `published`: those that others are told."""
+    """A signer. `keys` are all trusted keys, and `published` those in OIDC discovery."""
 
     @property
     def keys(self) -> Sequence[VerifyingKey]: ...
@@ -21,33 +21,33 @@ class Signer(Protocol):
 
     @property
     def longest_s(self) -> float:
-        """How long a token may live."""
+        """The maximum lifetime of a token."""
         ...
 
     @property
     def fresh_s(self) -> float:
-        """How long others may go by the keys that they were told."""
+        """How long clients may cache the published keys."""
         ...
 
     async def sign(self, claims: Mapping[str, Any]) -> str:
-        """The token. Raises ApiError if it cannot be had now."""
+        """Sign claims and return the token. Raises ApiError if that is currently impossible."""
         ...
 
     async def look_for(self, key_id: str) -> None:
-        """A token names a key that may be new."""
+        """Refresh the keys because a token names an unknown one."""
         ...
 
     def metrics(self) -> Sequence[str]:
-        """Lines for Prometheus."""
+        """Return the metrics as lines of Prometheus text."""
         ...
 
     async def run(self) -> None:
-        """Follow changes of the keys, until cancelled or if there are none."""
+        """Keep the keys current until cancelled. Returns at once if they never change."""
         ...
 
 
 class OwnKeys:
-    """The key that signs, as PEM, and the files of further ones that are still believed."""
+    """A signer with a local PEM key, and files with further trusted keys."""
 
     longest_s, fresh_s = math.inf, 3600.0
 
@@ -67,10 +67,10 @@ class OwnKeys:
         return self._key.sign(claims)
 
     async def look_for(self, key_id: str) -> None:
-        """They are all known."""
+        """Do nothing, because all keys are known."""
 
     def metrics(self) -> Sequence[str]:
         return ()
 
     async def run(self) -> None:
-        """They stay as they are."""
+        """Do nothing, because the keys never change."""

@@ -1,4 +1,4 @@
-"""Tokens from a file: lines of token,user,uid and optionally "group,group" (CSV)."""
+"""Static tokens from a CSV file with the columns token, user, uid and optionally groups."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from cluster.machinery import config_files
 
 
 class StaticTokens:
-    """Read once, at the start of the server, as upstream does."""
+    """The tokens of a file. As upstream, it is read once at startup."""
 
     def __init__(self, path: str) -> None:
-        """Raises ValueError for a line that is none."""
+        """Raises ValueError for a malformed line."""
         self._users: dict[bytes, User] = {}
         lines = io.StringIO(config_files.text(Path(path).read_bytes(), path), newline="")
         for number, row in enumerate(csv.reader(lines, skipinitialspace=True), 1):
@@ -24,7 +24,8 @@ class StaticTokens:
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
         given, found = token.encode(), None
-        for known, user in self._users.items():  # all of them: the time tells nothing
+        # Compare with all of them, so that timing reveals nothing.
+        for known, user in self._users.items():
             if hmac.compare_digest(known, given):
                 found = user
         return None if found is None else Identified(found)

@@ -1,6 +1,6 @@
-"""Who asks, as everything behind authentication knows them (pure).
+"""The authenticated user, as the rest of the server sees it. Pure.
 
-Tuples: they are made, compared and hashed for every request.
+These types are tuples because they are created, compared and hashed for every request.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ AUTHENTICATED_GROUP = "system:authenticated"
 UNAUTHENTICATED_GROUP = "system:unauthenticated"
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
-"""In a user's extra: by which token or certificate it is known."""
+"""The key in a user's extra that identifies the token or certificate."""
 
 Extra = tuple[tuple[str, tuple[str, ...]], ...]
 
 
 class User(NamedTuple):
-    """`extra` holds what the authenticator knows besides, by key."""
+    """A user. `extra` holds additional attributes from the authenticator."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -32,7 +32,7 @@ class User(NamedTuple):
         return self.name == ANONYMOUS
 
     def to_info(self) -> dict[str, Any]:
-        """The UserInfo of the API."""
+        """Convert to the API's UserInfo."""
         info: dict[str, Any] = {"username": self.name}
         if self.uid:
             info["uid"] = self.uid
@@ -47,7 +47,7 @@ NOBODY = User(ANONYMOUS, (UNAUTHENTICATED_GROUP,))
 
 
 def authenticated(user: User) -> User:
-    """The user as a member of system:authenticated, unless nobody knows who it is."""
+    """Add the group system:authenticated, unless the user is anonymous."""
     if user.anonymous or AUTHENTICATED_GROUP in user.groups:
         return user
     if UNAUTHENTICATED_GROUP in user.groups:
@@ -56,23 +56,23 @@ def authenticated(user: User) -> User:
 
 
 class InvalidToken(Exception):
-    """The token is of a kind that the authenticator knows, and is not valid. Never shown."""
+    """A token of a known kind is invalid. The reason is never sent to the client."""
 
 
 class Authenticator(Protocol):
-    """From a request's credentials; None if it has none of this kind."""
+    """Identifies a request by one kind of credentials, or returns None if it has none."""
 
     async def identify(self, request: Request) -> User | None: ...
 
 
 class Identified(NamedTuple):
-    """Whom a token stands for; `audiences` are those of the asked ones that it is meant for."""
+    """A token's user, and those of the requested audiences that the token is valid for."""
 
     user: User
     audiences: tuple[str, ...] = ()
 
 
 class TokenAuthenticator(Protocol):
-    """None for a token of another kind. Raises InvalidToken."""
+    """Identifies a token, or returns None for another kind. Raises InvalidToken."""
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None: ...

@@ -1,4 +1,4 @@
-"""Tokens that a webhook knows: TokenReviews are posted to it, answers kept for a short while."""
+"""Webhook token authentication: posts TokenReviews and caches the results briefly."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ REMEMBERED = 4096
 
 
 class WebhookTokens:
-    """Config: kubeconfig (a file), ttl_s (120: how long a good answer is believed)."""
+    """Config: kubeconfig (a file), ttl_s (how long a success is cached, 120 by default)."""
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"])
@@ -25,7 +25,7 @@ class WebhookTokens:
         self._known: TtlCache[Identified] = TtlCache(seams.clock, REMEMBERED)
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
-        """Raises InvalidToken for what the webhook does not know, or if it does not answer."""
+        """Identify a token. Raises InvalidToken if the webhook rejects it or does not respond."""
         key = hashlib.sha256(token.encode()).digest(), audiences
         found = self._known.get(key)
         if found is None:

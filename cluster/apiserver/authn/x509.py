@@ -1,4 +1,4 @@
-"""Client certificates: the common name is the user, organisations are groups (pure)."""
+"""Client certificates: the common name is the user, and organizations are groups. Pure."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ HOUR_S = 3600
 DAY_S = 24 * HOUR_S
 LEFT_S = (0, HOUR_S / 2, *(n * HOUR_S for n in (1, 2, 6, 12)),
           *(n * DAY_S for n in (1, 2, 4, 7, 30, 90, 180, 360)))  # fmt: skip
-"""Upper bounds of buckets: kube-apiserver's."""
+"""kube-apiserver's histogram buckets."""
 UID = "1.3.6.1.4.1.57683.2"
-"""Upstream's attribute for a user's uid in a subject."""
+"""Upstream's subject attribute for a user's UID."""
 Name = tuple[tuple[tuple[str, str], ...], ...]
 
 
 class CertificateAuthenticator:
-    """`not_from`: the subject of an authority whose certificates do not name users; `wall`: now.
+    """Authenticates by certificate. `not_from` is the subject of a CA to ignore.
 
-    TLS has verified the certificate when the connection began; it may end before that does.
+    TLS verified the certificate when the connection was opened, but it may have expired since.
     """
 
     def __init__(self, wall: Callable[[], float], not_from: Name | None = None) -> None:
@@ -35,7 +35,7 @@ class CertificateAuthenticator:
         self._left = Histogram(LEFT_S)
 
     async def identify(self, request: Request) -> User | None:
-        """A connection's certificate stays one object, so it is read once. 401 after its end."""
+        """Identify a client, parsing once per connection. Raises a 401 after the expiry."""
         certificate = request.peer_certificate
         if not certificate:
             return None
@@ -53,7 +53,7 @@ class CertificateAuthenticator:
         return self._valid(found, ends_s)
 
     def metrics(self) -> list[str]:
-        """Lines for Prometheus: how long the certificates of requests are still valid."""
+        """Return the histogram of the remaining validity of client certificates."""
         name = "apiserver_client_certificate_expiration_seconds"
         return [f"# TYPE {name} histogram", *self._left.lines(name, "")]
 
@@ -72,7 +72,7 @@ def _subject(certificate: Mapping[str, Any]) -> list[tuple[str, str]]:
 
 
 def _has_one_uid(certificate: Mapping[str, Any]) -> bool:
-    """Or none. Of several, nobody could say whose the certificate is."""
+    """Whether the subject has at most one UID. Several would be ambiguous."""
     uids = [value for key, value in _subject(certificate) if key == UID]
     return not uids or (len(uids) == 1 and bool(uids[0]))
 
@@ -83,7 +83,7 @@ def _ends_s(certificate: Mapping[str, Any]) -> float:
 
 
 def user_of(certificate: Mapping[str, Any]) -> User | None:
-    """The user of a certificate that TLS has verified (`ssl.getpeercert` form)."""
+    """Return the user of a verified certificate in `ssl.getpeercert` format."""
     pairs = _subject(certificate)
     names = [value for key, value in pairs if key == "commonName"]
     if not names:
@@ -96,13 +96,13 @@ def user_of(certificate: Mapping[str, Any]) -> User | None:
 
 
 def common_name(certificate: Mapping[str, Any]) -> str:
-    """Of its subject; "" if it has none."""
+    """Return the subject's common name, or ""."""
     user = user_of(certificate)
     return user.name if user is not None else ""
 
 
 def subject_of(ca_file: str) -> Name:
-    """The subject of the (first) authority in a PEM file, as `getpeercert` writes issuers."""
+    """Return the subject of the first CA in a PEM file, in `getpeercert`'s format."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(ca_file)
     return context.get_ca_certs()[0]["subject"]  # type: ignore[return-value]

@@ -1,5 +1,1 @@
-"""Authorisation: may this user do this?
-
-Belongs here: authorizers, the roles that every cluster has, and who may grant what. Does not:
-who asks (`authn`), and what a write may contain (`admission`).
-"""
+"""Authorization: the authorizers, the default roles, and privilege escalation checks."""

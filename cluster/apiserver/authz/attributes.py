@@ -1,4 +1,4 @@
-"""What is asked of an authorizer, and what it answers (pure; tuples, as one is made a request)."""
+"""The inputs and results of authorizers. Pure; they are tuples because each request makes one."""
 
 from __future__ import annotations
 
@@ -19,10 +19,9 @@ SELECTING = frozenset({"list", "watch", "deletecollection"})
 
 
 class Attributes(NamedTuple):
-    """A request for a resource (`resource` is set), or for another path (`path` is).
+    """A request for a `resource` (by its plural name) or for a non-resource `path`.
 
-    `resource` is the plural; names are "" where none is given. `fields` and `labels`: what is
-    selected.
+    Names are "" where none is given. `fields` and `labels` hold the request's selectors.
     """
 
     user: User
@@ -39,12 +38,12 @@ class Attributes(NamedTuple):
 
     @property
     def full_resource(self) -> str:
-        """ "pods/log", or "pods"."""
+        """The resource with its subresource, such as "pods/log"."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
 
 
 class Decision(NamedTuple):
-    """`reason` is for people; a refusal quotes it."""
+    """An authorizer's decision. A denial quotes `reason` to the user."""
 
     outcome: Literal["allow", "deny", "no opinion"]
     reason: str = ""
@@ -62,7 +61,7 @@ class Authorizer(Protocol):
 
 
 def of_request(user: User, request: Request, target: Target | None) -> Attributes:
-    """What a request asks for. A list of the one object of a name is asked for by that name."""
+    """Build a request's attributes. A list that selects one name is authorized by that name."""
     method = request.method
     if target is None:
         return Attributes(user, "get" if method == "HEAD" else method.lower(), request.path)
@@ -89,15 +88,17 @@ def of_request(user: User, request: Request, target: Target | None) -> Attribute
 
 
 def demanded(asked: Attributes) -> tuple[Attributes, ...]:
-    """All that a request needs permission for. A command or a connection is created, also where
-    a WebSocket begins with a GET: upstream asks for both since 1.35."""
+    """Return all the permissions that a request needs.
+
+    As upstream since 1.35, exec, attach and port-forward need `create` even over a WebSocket GET.
+    """
     if asked.resource == "pods" and asked.subresource in INTERACTIVE and asked.verb == "get":
         return asked, asked._replace(verb="create")
     return (asked,)
 
 
 def refusal(asked: Attributes, reason: str = "") -> status.ApiError:
-    """403 in upstream's words (responsewriters.ForbiddenMessage)."""
+    """Build a 403 with upstream's message (responsewriters.ForbiddenMessage)."""
     because = f": {reason}" if reason else ""
     if not asked.resource:
         message = f'User "{asked.user.name}" cannot {asked.verb} path "{asked.path}"'

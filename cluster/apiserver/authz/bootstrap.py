@@ -1,7 +1,7 @@
-"""The roles and bindings that every cluster has, kept as they should be (see the YAML file).
+"""Reconciles the default roles and bindings, which are defined in the YAML file.
 
-As upstream reconciles them: what is missing is added, what an administrator has added stays, and
-an object whose autoupdate annotation says "false" is left alone.
+As upstream, missing rules are added, an administrator's additions are kept, and an object whose
+autoupdate annotation is "false" is left alone.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ PLURALS = {
 
 
 def policy() -> list[Object]:
-    """All objects, roles first."""
+    """Return all default objects, roles first."""
     text = importlib.resources.files(__package__).joinpath("bootstrap_roles.yaml").read_text()
     table = yaml.load(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     return [*_roles(table), *_bindings(table)]
@@ -122,7 +122,7 @@ def _object(kind: str, name: str, namespace: str = "", **parts: Any) -> Object:
 
 
 async def ensure(served: Mapping[str, ServedResource]) -> None:
-    """Reconcile all of them; several servers may do this at once."""
+    """Reconcile all default objects. Several servers may do this concurrently."""
     limit = asyncio.Semaphore(AT_ONCE)
 
     async def one(wanted: Object) -> None:
@@ -154,7 +154,7 @@ async def _ensure(served: ServedResource, wanted: Object) -> None:
 
 
 def reconciled(old: Object, wanted: Object) -> Object | None:
-    """What `old` should become; None if it may stay as it is."""
+    """Return the updated object, or None if `old` needs no change."""
     annotations = old["metadata"].get("annotations") or {}
     if annotations.get(AUTOUPDATE) == "false":
         return None

@@ -1,4 +1,4 @@
-"""A cursor into a watch cache: gives the changes since the last call."""
+"""A cursor into a watch cache, which delivers the changes since its last use."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.storage.entry import Entry
 
 
 class CacheCursor:
-    """`put` gets every entry that is new or changed, `drop` the keys that are gone."""
+    """Calls `put` for each new or changed entry, and `drop` for each deleted key."""
 
     def __init__(
         self,
@@ -22,7 +22,7 @@ class CacheCursor:
         self._generation, self._sequence = -1, 0
 
     def catch_up(self) -> bool:
-        """Whether anything has changed."""
+        """Deliver pending changes, and return whether there were any."""
         cache = self._cache
         if cache.generation != self._generation or self._sequence < cache.first_sequence:
             return self._start_afresh()
@@ -49,7 +49,7 @@ class CacheCursor:
 
 
 class CacheCursors:
-    """Several that are asked together, before each request: most find that nothing has changed."""
+    """Several cursors that are checked before each request, cheaply if nothing has changed."""
 
     def __init__(self, *cursors: CacheCursor) -> None:
         self._cursors, self._touched = cursors, True
@@ -60,9 +60,9 @@ class CacheCursors:
         self._touched = True
 
     def catch_up(self) -> bool:
-        """Whether anything has changed."""
+        """Deliver pending changes, and return whether there were any."""
         if not self._touched:
             return False
         changed = any([cursor.catch_up() for cursor in self._cursors])
-        self._touched = False  # only now: what could not be read is tried again
+        self._touched = False  # Cleared last, so that a failed read is retried.
         return changed

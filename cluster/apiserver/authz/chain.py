@@ -1,4 +1,4 @@
-"""Authorizers in a row: the first that has an opinion decides."""
+"""Runs authorizers in order. The first one with an opinion decides."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from cluster.apiserver.authz.attributes import (
 
 MASTERS_GROUP = "system:masters"
 ALWAYS_ALLOWED = ("/healthz", "/livez", "/readyz")
-"""As upstream's --authorization-always-allow-paths: probes come before any role is there."""
+"""Like upstream's --authorization-always-allow-paths, since probes precede any role."""
 
 
 class Superusers:
-    """Who is in system:masters may do everything, whatever the roles say."""
+    """Allows everything to members of system:masters, regardless of roles."""
 
     async def decide(self, asked: Attributes) -> Decision:
         return Decision(ALLOW) if MASTERS_GROUP in asked.user.groups else NONE
 
 
 class AlwaysAllowedPaths:
-    """Health checks need no permission."""
+    """Allows health checks without any permission."""
 
     async def decide(self, asked: Attributes) -> Decision:
         return Decision(ALLOW) if not asked.resource and _always(asked.path) else NONE
@@ -53,13 +53,13 @@ CONSTANT_MODES = {
 
 
 class AuthorizerChain:
-    """Nobody's opinion is a refusal; the reasons of all are told."""
+    """Denies a request that no authorizer has an opinion on, with all their reasons."""
 
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self._authorizers = tuple(authorizers)
 
     def replace(self, authorizers: Sequence[Authorizer]) -> None:
-        """Ask these from now on."""
+        """Replace the authorizers."""
         self._authorizers = tuple(authorizers)
 
     async def decide(self, asked: Attributes) -> Decision:

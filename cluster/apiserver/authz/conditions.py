@@ -1,7 +1,7 @@
-"""matchConditions of an authorization webhook: which questions it is asked at all.
+"""The matchConditions of an authorization webhook, which select the requests it sees.
 
-As upstream: one that is false means no opinion; an error, where none is false, is a failure of the
-webhook.
+As upstream, a false condition means no opinion. If none is false, an error counts as a failure of
+the webhook.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _REQUEST = types.object_type(
 
 
 class MatchConditions:
-    """An authorizer before another one."""
+    """An authorizer that filters the requests for another."""
 
     def __init__(
         self, conditions: Sequence[Mapping[str, Any]], behind: Authorizer, failing: Decision
@@ -76,7 +76,7 @@ class MatchConditions:
 
 
 def _shown(asked: Attributes) -> dict[str, Any]:
-    """Texts that are not given are "", as in Go; parts that are not given are not there."""
+    """Build the `request` variable. Missing strings are "", as in Go; missing parts are absent."""
     spec: dict[str, Any] = review(asked)["spec"]
     spec = {"user": "", "groups": [], "extra": {}, "uid": "", **spec}
     if "resourceAttributes" in spec:

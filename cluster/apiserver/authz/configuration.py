@@ -1,7 +1,7 @@
-"""AuthorizationConfiguration: which authorizers are asked, in which order, and webhooks' terms.
+"""AuthorizationConfiguration: the order of authorizers and the settings of webhooks.
 
-A file of apiserver.config.k8s.io (v1, v1beta1) that is followed while the server runs. Webhooks may
-come, go and change with it; the other types stay what they were at the start, as upstream.
+The file (apiserver.config.k8s.io v1 or v1beta1) is reloaded while the server runs. As upstream, a
+reload can add, remove and change webhooks, but not the other types.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ FIELDS = {"authorizers": [{"type": str, "name": str, "webhook": _WEBHOOK_FIELDS}
 MAX_TIMEOUT_S = 30.0
 WEBHOOK = "Webhook"
 Own = Mapping[str, Authorizer]
-"""The server's own authorizers by their type: Node, RBAC, ..."""
+"""The server's built-in authorizers by type, such as Node and RBAC."""
 _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m(?!s))?(?:([\d.]+)s)?(?:([\d.]+)ms)?")
 
 
@@ -62,14 +62,14 @@ ALWAYS: Own = {
 
 @dataclass(frozen=True)
 class Configured:
-    """Authorizers in the order of the file, and the types among them that cannot change."""
+    """The authorizers in the file's order, and the types that a reload cannot change."""
 
     authorizers: Sequence[Authorizer]
     fixed: frozenset[str]
 
 
 def parse(text: bytes, path: str, seams: Seams, own: Own) -> Configured:
-    """From the text of a file. Raises ValueError, LookupError, TypeError, OSError."""
+    """Parse a file. Raises ValueError, LookupError, TypeError or OSError."""
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
     with config_files.locating(text, path):
@@ -137,7 +137,7 @@ def _ttl_s(config: Object, ttl: str, cached: str, usual: str) -> float:
 
 
 def seconds(text: str) -> float:
-    """Of a duration as Go writes it, "1m30s". Raises ValueError."""
+    """Parse a Go duration such as "1m30s". Raises ValueError."""
     match = _DURATION.fullmatch(text)
     if not text or match is None:
         raise ValueError(f"{text!r} is no duration")
@@ -146,7 +146,7 @@ def seconds(text: str) -> float:
 
 
 class Following:
-    """Takes a changed file into use: `replace` is given the authorizers in their new order."""
+    """Applies a changed file by passing the new authorizers to `replace`."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""Who may write roles and bindings: only what one has may be given away.
+"""Prevents privilege escalation through roles and bindings.
 
-Upstream's rule: a role may be written by who holds all that it permits in that scope or has the
-verb `escalate` on it; a binding by who holds all that its role permits or has `bind` on the role.
+As upstream, writing a role requires all its permissions in that scope, or the verb `escalate` on
+it. Writing a binding requires all permissions of its role, or the verb `bind` on the role.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ CLUSTER_WIDE: Mapping[str, Any] = {"verbs": ["*"], "apiGroups": ["*"], "resource
 
 
 class EscalationCheck:
-    """An admission plugin for the four kinds of RBAC."""
+    """The admission plugin for the four RBAC kinds."""
 
     def __init__(self, rbac: RbacAuthorizer, authorizer: Authorizer, lookup: Lookup) -> None:
         self._rbac, self._authorizer, self._lookup = rbac, authorizer, lookup

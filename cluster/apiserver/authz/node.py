@@ -1,7 +1,7 @@
-"""The Node authorizer: a kubelet may do its work, on what its own pods refer to.
+"""The Node authorizer, which limits a kubelet to the objects that its own pods refer to.
 
-As upstream's (plugin/pkg/auth/authorizer/node), with selectors: it lists pods of its own node
-only, and reads no Node but its own.
+As upstream (plugin/pkg/auth/authorizer/node) with selectors, a kubelet can list only the pods of
+its own node and read only its own Node.
 """
 
 from __future__ import annotations
@@ -28,15 +28,16 @@ Catch = Callable[[], Awaitable[None]]
 
 
 def node_of(user: User) -> str:
-    """The node that a user is; "" for everybody else."""
+    """Return the name of the node that a user is, or ""."""
     if not user.name.startswith(PREFIX) or GROUP not in user.groups:
         return ""
     return user.name.removeprefix(PREFIX)
 
 
 class NodeAuthorizer:
-    """`fresh` waits until the caches hold all that was written: it is awaited before a refusal,
-    because a kubelet may have heard of its pod from another server.
+    """The authorizer. Before a denial it awaits `fresh`, until the caches are current.
+
+    A kubelet may have learned of its pod from another API server.
     """
 
     def __init__(self, graph: NodeGraph, lookup: Lookup, fresh: Catch) -> None:
@@ -64,7 +65,7 @@ class NodeAuthorizer:
         return any(rule.permits(*what) for rule in self._rules)
 
     async def _problem(self, node: str, asked: Attributes) -> str:
-        """Why not, beyond what the rules of system:node say; "" if nothing speaks against it."""
+        """Return why a request is denied although system:node allows it, or ""."""
         kind = f"{asked.group}/{asked.resource}"
         if kind in ("/secrets", "/configmaps"):
             return await self._readable(node, asked, READ)
@@ -123,7 +124,7 @@ class NodeAuthorizer:
             return True
         if plural == "persistentvolumes":
             return self._uses_volume(node, name)
-        if plural == "pods":  # one that has ended refers to nothing any more
+        if plural == "pods":  # A finished pod no longer refers to anything.
             pod = self._lookup.cached("v1/pods", namespace, name)
             return pod is not None and pod["spec"].get("nodeName") == node
         return plural == "secrets" and self._secret_of_volume(node, namespace, name)

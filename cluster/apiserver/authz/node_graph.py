@@ -1,4 +1,4 @@
-"""What the pods of each node refer to: a node may read that, and nothing else of its kind."""
+"""Tracks the objects that each node's pods refer to, which are all that the node may read."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ENDED = ("Succeeded", "Failed")
 
 
 class NodeGraph:
-    """Follows the cache of pods. `catch_up` before each use."""
+    """Tracks the pod cache. Call `catch_up` before each use."""
 
     def __init__(self, pods: ResourceCache) -> None:
         self._pods: dict[str, tuple[str, frozenset[Reference]]] = {}
@@ -27,11 +27,11 @@ class NodeGraph:
         self._cursor.catch_up()
 
     def refers(self, node: str, reference: Reference) -> bool:
-        """Whether a pod of the node does."""
+        """Whether a pod on the node refers to this object."""
         return reference in self._nodes.get(node, ())
 
     def references(self, node: str, plural: str) -> list[Reference]:
-        """All of one kind that pods of the node have."""
+        """Return the node's pods' references to one resource."""
         return [each for each in self._nodes.get(node, ()) if each[0] == plural]
 
     def _put(self, entry: Entry) -> None:
@@ -62,7 +62,7 @@ class NodeGraph:
 
 
 def references(pod: Object) -> Iterator[Reference]:
-    """Secrets, config maps, claims and the service account that a pod names."""
+    """Yield the Secrets, ConfigMaps, claims and service account that a pod names."""
     metadata, spec = pod["metadata"], pod["spec"]
     namespace = metadata["namespace"]
     yield "pods", namespace, metadata["name"]
@@ -108,7 +108,7 @@ def _of_volume(pod: str, volume: Object) -> Iterator[tuple[str, str]]:
 
 
 def secret_refs(source: Object) -> Iterator[tuple[str, str]]:
-    """(namespace or "", name) of the secrets that volume plugins are told of."""
+    """Yield (namespace or "", name) for each Secret that a volume source refers to."""
     for plugin in source.values():
         for field, value in plugin.items() if isinstance(plugin, dict) else ():
             if field.lower().endswith("secretref") and isinstance(value, dict):

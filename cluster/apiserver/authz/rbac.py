@@ -1,7 +1,7 @@
-"""RBAC: what a user's bindings add up to, from the watch caches.
+"""The RBAC authorizer, which reads roles and bindings from the watch caches.
 
-Bindings are indexed by subject, so a request costs nothing for the bindings of others. What was
-found out for (user, namespace, verb, resource) is remembered until a role or binding changes.
+Bindings are indexed by subject, so other users' bindings add no cost. Results for (user, namespace,
+verb, resource) are cached until a role or binding changes.
 
 A large role or binding grants nothing until a worker thread has parsed it. Roles only add
 permissions, so a request waits for that only if the others do not allow it.
@@ -29,20 +29,20 @@ GROUP = "rbac.authorization.k8s.io"
 KINDS = ("roles", "rolebindings", "clusterroles", "clusterrolebindings")
 REMEMBERED = 8192
 Subject = tuple[str, str]
-"""("User", name), ("Group", name); service accounts are users."""
+"""("User", name) or ("Group", name). Service accounts are users."""
 ANY_NAME: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A binding, as far as it counts. `namespace` is "" for the whole cluster."""
+    """The relevant fields of a binding. `namespace` is "" for a cluster-wide one."""
 
     key: str
     namespace: str
     role_key: str
     subjects: tuple[Subject, ...]
     shown: str
-    """How messages name it, and the role."""
+    """The binding and its role, as messages name them."""
 
 
 _Parsed = Grant | tuple[Rule, ...]
@@ -55,10 +55,10 @@ class _Unparsed:
 
 
 class RoleIndex:
-    """Roles by key, grants by subject. `catch_up` before each use; it costs little."""
+    """Roles by key and grants by subject. Call the cheap `catch_up` before each use."""
 
     def __init__(self, caches: Mapping[str, ResourceCache]) -> None:
-        """`caches`: by plural, of KINDS."""
+        """`caches` holds the cache of each of KINDS, by plural name."""
         self._caches = caches
         self._rules: dict[str, tuple[Rule, ...]] = {}
         self._grants: dict[str, Grant] = {}
@@ -88,7 +88,7 @@ class RoleIndex:
         return CacheCursor(cache, self._put_grant, self._drop_grant, clear)
 
     def catch_up(self) -> bool:
-        """Take in what has changed; whether anything has."""
+        """Apply pending changes, and return whether there were any."""
         return self._follows.catch_up()
 
     def _put_role(self, entry: Entry) -> None:
@@ -156,14 +156,14 @@ class RoleIndex:
         return keys.key(self._caches["roles"].resource, namespace, ref["name"])
 
     def grants(self, user: User, namespace: str) -> Iterator[Grant]:
-        """Those of the whole cluster, and of the namespace if one is given."""
+        """Yield a user's cluster-wide grants, and those in the namespace if one is given."""
         for subject in (("User", user.name), *(("Group", group) for group in user.groups)):
             for grant in self._by_subject.get(subject, {}).values():
                 if not grant.namespace or (namespace and grant.namespace == namespace):
                     yield grant
 
     def rules_of(self, grant: Grant) -> tuple[Rule, ...]:
-        """None if the role does not exist."""
+        """Return the rules of a grant's role, or none if the role does not exist."""
         return self._rules.get(grant.role_key, ())
 
 
@@ -176,7 +176,7 @@ def _subject(subject: Mapping[str, Any], namespace: str) -> Subject | None:
 
 
 class RbacAuthorizer:
-    """Allows what a role of the user permits; never denies."""
+    """Allows what the user's roles permit. It never denies."""
 
     def __init__(self, index: RoleIndex) -> None:
         self._index = index
@@ -204,7 +204,7 @@ class RbacAuthorizer:
         return bool(unparsed)
 
     def _permitted(self, asked: Attributes) -> tuple[frozenset[str] | None, str]:
-        """The names that may be asked for (ANY_NAME: all), None for nothing at all."""
+        """Return the permitted object names (ANY_NAME for all), or None if there are none."""
         what = asked.path if not asked.resource else (asked.group, asked.full_resource)
         key = (asked.user, asked.namespace, asked.verb, what)
         found = self._remembered.get(key)
@@ -228,7 +228,7 @@ class RbacAuthorizer:
         return (frozenset(names) or None), shown
 
     async def rules(self, user: User, namespace: str) -> list[Rule]:
-        """Everything that the user's bindings permit in a namespace ("": in the cluster)."""
+        """Return all of a user's rules in a namespace, or cluster-wide for ""."""
         self._catch_up()
         while await self._parse_large(namespace):
             self._catch_up()
@@ -252,5 +252,5 @@ def _who(grant: Grant, user: User) -> str:
 
 
 def index(caches: Sequence[ResourceCache]) -> RoleIndex:
-    """From the caches of the four kinds, in any order."""
+    """Build the index from the caches of the four kinds, in any order."""
     return RoleIndex({cache.resource.plural: cache for cache in caches})

@@ -1,4 +1,4 @@
-"""What a rule of a role permits, and whether rules cover others (pure)."""
+"""Evaluates RBAC rules, and checks whether rules cover others. Pure."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ALL = "*"
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One PolicyRule; `paths` are its nonResourceURLs."""
+    """One PolicyRule. `paths` holds its nonResourceURLs."""
 
     verbs: frozenset[str]
     groups: frozenset[str] = frozenset()
@@ -24,7 +24,7 @@ class Rule:
     paths: tuple[str, ...] = ()
 
     def permits(self, verb: str, group: str, resource: str, subresource: str) -> bool:
-        """Whether it permits this, of objects whose names it does not restrict."""
+        """Whether the rule permits this action, ignoring its resourceNames."""
         return (
             (verb in self.verbs or ALL in self.verbs)
             and (group in self.groups or ALL in self.groups)
@@ -40,7 +40,7 @@ class Rule:
         return f"{resource}/{subresource}" in known or f"*/{subresource}" in known
 
     def permits_path(self, verb: str, path: str) -> bool:
-        """Whether it permits a path that is no resource; "/x/*" is every path below /x/."""
+        """Whether the rule permits a non-resource path. "/x/*" matches every path below /x/."""
         if verb not in self.verbs and ALL not in self.verbs:
             return False
         return any(_matches(pattern, path) for pattern in self.paths)
@@ -53,7 +53,7 @@ def _matches(pattern: str, path: str) -> bool:
 
 
 def parse(rule: Object) -> Rule:
-    """From the form of the API."""
+    """Parse a PolicyRule."""
     return Rule(
         frozenset(rule.get("verbs") or ()),
         frozenset(rule.get("apiGroups") or ()),
@@ -64,7 +64,7 @@ def parse(rule: Object) -> Rule:
 
 
 def parse_all(role: Object) -> tuple[Rule, ...]:
-    """The rules of a Role or ClusterRole."""
+    """Parse the rules of a Role or ClusterRole."""
     return tuple(parse(rule) for rule in role.get("rules") or ())
 
 
@@ -102,7 +102,7 @@ def _covered(part: Object, held: Sequence[Rule]) -> bool:
 
 
 def shown(rule: Object) -> str:
-    """As upstream's messages print a rule: in braces, only the lists that are not empty."""
+    """Format a rule as upstream's messages do: in braces, without empty lists."""
     names = {
         "nonResourceURLs": "NonResourceURLs",
         "apiGroups": "APIGroups",

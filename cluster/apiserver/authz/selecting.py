@@ -1,6 +1,6 @@
-"""What a list or a watch selects, as authorizers are told (pure).
+"""Converts the selectors of lists and watches for authorizers. Pure.
 
-Of what cannot be understood nothing is left: then more is asked for than is selected.
+An unparsable selector is dropped, which is safe because it widens the request being authorized.
 """
 
 from __future__ import annotations
@@ -18,31 +18,31 @@ Fields = tuple[FieldRequirement, ...]
 Labels = tuple[Requirement, ...]
 _Any = TypeVar("_Any")
 _OPERATORS = {"in": "In", "notin": "NotIn", "exists": "Exists", "!": "DoesNotExist"}
-"""Those that reviews know, by our names."""
+"""The review's name for each of our operators."""
 _BY_REVIEWS = {theirs: ours for ours, theirs in _OPERATORS.items()}
 
 
 @lru_cache(1024)
 def fields(text: str) -> Fields:
-    """Of a field selector."""
+    """Parse a field selector into requirements."""
     return _or_nothing(lambda: selectors.parse_fields(text).requirements)
 
 
 @lru_cache(1024)
 def labels(text: str) -> Labels:
-    """Of a label selector."""
+    """Parse a label selector into requirements."""
     return _or_nothing(lambda: selectors.parse_labels(text).requirements)
 
 
 def _or_nothing(parse: Callable[[], tuple[_Any, ...]]) -> tuple[_Any, ...]:
     try:
         return parse()
-    except BadRequest:  # the handler will say so
+    except BadRequest:  # The handler reports the error.
         return ()
 
 
 def fields_of_review(selector: Object) -> Fields:
-    """`fieldSelector` of a SubjectAccessReview."""
+    """Parse the `fieldSelector` of a SubjectAccessReview."""
     if selector.get("rawSelector"):
         return fields(selector["rawSelector"])
     return tuple(
@@ -53,7 +53,7 @@ def fields_of_review(selector: Object) -> Fields:
 
 
 def labels_of_review(selector: Object) -> Labels:
-    """`labelSelector` of a SubjectAccessReview."""
+    """Parse the `labelSelector` of a SubjectAccessReview."""
     if selector.get("rawSelector"):
         return labels(selector["rawSelector"])
     return tuple(
@@ -64,7 +64,7 @@ def labels_of_review(selector: Object) -> Labels:
 
 
 def for_review(selected_fields: Fields, selected_labels: Labels) -> dict[str, Any]:
-    """The parts of a SubjectAccessReview's resourceAttributes."""
+    """Build the selector fields of a SubjectAccessReview's resourceAttributes."""
     by_field = [_shown(r.path, "In" if r.equal else "NotIn", [r.value]) for r in selected_fields]
     known = [r for r in selected_labels if r.operator in _OPERATORS]
     by_label = [_shown(r.key, _OPERATORS[r.operator], r.values) for r in known]
@@ -77,5 +77,5 @@ def _shown(key: str, operator: str, values: Sequence[str]) -> dict[str, Any]:
 
 
 def demanded(selected: Iterable[FieldRequirement], path: str) -> str:
-    """The value that a field must have; "" for any."""
+    """Return the value that the selector requires for a field, or ""."""
     return next((r.value for r in selected if r.path == path and r.equal), "")

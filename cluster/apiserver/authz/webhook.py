@@ -1,4 +1,4 @@
-"""The webhook authorizer: SubjectAccessReviews are posted to it, answers kept for a while."""
+"""The webhook authorizer: posts SubjectAccessReviews and caches the results."""
 
 from __future__ import annotations
 
@@ -29,8 +29,7 @@ REMEMBERED = 8192
 class WebhookAuthorizer:
     """Config: kubeconfig (a file), timeout_s (10), allowed_ttl_s (300), other_ttl_s (30).
 
-    `failing` is decided when it does not answer; usually it has no opinion then: others decide,
-    and in the end nobody.
+    `failing` is the decision when the webhook does not respond. It is usually "no opinion".
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any], failing: Decision = NONE) -> None:
@@ -48,7 +47,7 @@ class WebhookAuthorizer:
         try:
             answer = await self._webhook.post(review(asked))
         except RemoteError as error:
-            log.warning("the authorization webhook does not answer: %s", error)
+            log.warning("failed to call the authorization webhook: %s", error)
             return self._failing
         decision = _decision(answer.get("status") or {})
         ttl_s = self._allowed_ttl_s if decision.allowed else self._other_ttl_s
@@ -58,7 +57,7 @@ class WebhookAuthorizer:
 
 
 def review(asked: Attributes) -> dict[str, Any]:
-    """The question as a SubjectAccessReview."""
+    """Build the SubjectAccessReview for a request."""
     info = asked.user.to_info()
     spec: dict[str, Any] = {"user": info.pop("username"), **info}
     if asked.resource:

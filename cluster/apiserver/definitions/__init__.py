@@ -1,5 +1,5 @@
-"""CustomResourceDefinitions at work: serving what they define, and keeping their status.
+"""Serves the resources that CustomResourceDefinitions define, and maintains their status.
 
-Belongs here: what a server does because of definitions. Does not: what a definition says
-(`cluster.machinery.customresources`) and schemas (`cluster.machinery.structural`).
+The CRD format is in `cluster.machinery.customresources`, and schemas in
+`cluster.machinery.structural`.
 """

@@ -1,7 +1,7 @@
-"""The status of definitions, and the end of their objects.
+"""Maintains the status of CRDs, and deletes the objects of deleted CRDs.
 
-Runs in every API server: what is decided follows from the definitions alone and is written with
-optimistic concurrency, so servers that do the same at once do it once.
+It runs in every API server. Its decisions depend only on the CRDs and are written with optimistic
+concurrency, so concurrent servers apply each change once.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ PARALLEL = 16
 
 
 class DefinitionController:
-    """Names and conditions of every definition, one at a time, then deletions."""
+    """Updates the names and conditions of each CRD in turn, and then handles deletions."""
 
     def __init__(self, parts: Parts, served: ServedResource) -> None:
-        """`served`: the definitions themselves."""
+        """`served` is the CRD resource."""
         self._parts, self._registry = parts, served.registry
         self._changed = asyncio.Event()
         self._tasks = Tasks(parts.seams.clock)
@@ -64,7 +64,7 @@ class DefinitionController:
                 await self._decide()
                 backoff.reset()
             except (ApiError, StoreError, TimeoutError) as error:
-                log.info("definitions have to wait: %s", error)
+                log.info("failed to update CRDs, will retry: %s", error)
                 await self._seams.clock.sleep(backoff.next_s())
                 self._changed.set()
 
@@ -86,7 +86,7 @@ class DefinitionController:
         return names.decide(crd, self._others(crd), self._seams.clock.wall())
 
     async def _write(self, crd: Object) -> None:
-        """Two definitions that want one name are decided in turn: each sees the other's status."""
+        """Write a CRD's status. CRDs that compete for a name are handled one after the other."""
 
         async def change(newest: Object) -> Object:
             newest["status"] = self._status(newest)
@@ -109,7 +109,7 @@ class DefinitionController:
             task.add_done_callback(lambda _: self._endings.pop(uid, None))
 
     async def _finish(self, crd: Object) -> None:
-        """Delete all objects, wait until they are gone, then let the definition go."""
+        """Delete all objects of a CRD, wait until they are gone, and remove its finalizer."""
         backoff = Backoff(*RETRY_S)
         while True:
             try:
@@ -119,11 +119,13 @@ class DefinitionController:
                 await self._condition(crd, "True", "InstanceDeletionInProgress",
                                       "CustomResource deletion is in progress")  # fmt: skip
             except (ApiError, StoreError, TimeoutError) as error:
-                log.info("objects of %s are not deleted yet: %s", meta.name(crd), error)
+                log.info(
+                    "failed to delete the objects of %s, will retry: %s", meta.name(crd), error
+                )
             await self._seams.clock.sleep(backoff.next_s())
 
     async def _empty(self, crd: Object) -> bool:
-        """One pass of deleting; whether nothing was left to delete."""
+        """Run one deletion pass, and return whether no objects were left."""
         storage = (await offload.in_thread(partial(build, crd, self._parts))).storage
         prefix = keys.prefix(storage.resource)
         start, end = prefix.encode(), keys.prefix_end(prefix)
@@ -169,7 +171,7 @@ class DefinitionController:
 
 
 async def _tolerant(writing: Awaitable[object]) -> None:
-    """Another server may have done it already."""
+    """Await a write, ignoring the errors that mean another server has done it."""
     try:
         await writing
     except ApiError as error:

@@ -1,4 +1,4 @@
-"""Between the versions of a custom resource: as the definition says, by name or by webhook."""
+"""Converts custom resources between versions, with the None or the Webhook strategy."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ INLINE_BYTES = 128 * 1024
 
 
 class Converter:
-    """`webhook` is the definition's `spec.conversion.webhook`, or None."""
+    """A converter. `webhook` is the CRD's `spec.conversion.webhook`, or None."""
 
     def __init__(self, webhook: Mapping[str, Any] | None, client: WebhookClient, seams: Seams):
         self.webhook = webhook
         self._client, self._seams = client, seams
 
     def rename(self, obj: Object, api_version: str) -> Object:
-        """Without a webhook versions differ in name only."""
+        """Convert without a webhook, where versions differ only in their apiVersion."""
         obj["apiVersion"] = api_version
         return obj
 
     async def convert(self, objects: Sequence[Object], api_version: str) -> list[Object]:
-        """All of them in this version. Raises ApiError (500) when the webhook fails."""
+        """Convert objects to a version. Raises a 500 if the webhook fails."""
         if self.webhook is None:
             return [self.rename(obj, api_version) for obj in objects]
         found: list[Object] = []
@@ -58,12 +58,12 @@ class Converter:
 
 
 class VersionForm(StoredForm):
-    """One version; all objects are written in the storage version."""
+    """One served version. Objects are always written in the storage version."""
 
     def __init__(
         self, api_version: str, storage: str, kinds: Mapping[str, CustomKind], converter: Converter
     ) -> None:
-        """`kinds`: by apiVersion, of all versions of the definition."""
+        """`kinds` holds the kinds of all versions of the CRD, by apiVersion."""
         self._own, self._storage = api_version, storage
         self._kinds, self._converter = kinds, converter
 
@@ -100,7 +100,7 @@ class VersionForm(StoredForm):
         return len(stored) > INLINE_BYTES or any(kind.is_expensive(stored) for kind in kinds)
 
     def _read(self, stored: bytes) -> Object:
-        """With the defaults of the version that it was stored in."""
+        """Decode a stored object, with the defaults of the version it was stored in."""
         obj = encoding.decode(stored)
         kind = self._kinds.get(obj["apiVersion"])
         if kind is not None:

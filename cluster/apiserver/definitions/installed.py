@@ -1,4 +1,4 @@
-"""From one CustomResourceDefinition to everything that serves its versions."""
+"""Builds everything that is needed to serve the versions of one CRD."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ DEFINITIONS = resources.find(definition.KEY)
 
 @dataclass(frozen=True)
 class Parts:
-    """What of the server is needed to serve one more resource; `cache`: that of definitions."""
+    """The server components that a new resource needs. `cache` is the cache of CRDs."""
 
     store: Store
     seams: Seams
@@ -50,7 +50,7 @@ class Parts:
 
 @dataclass(frozen=True)
 class Version:
-    """One version at work."""
+    """One installed version."""
 
     name: str
     resource: ServedResource
@@ -59,7 +59,7 @@ class Version:
 
 @dataclass(frozen=True)
 class Installed:
-    """All versions at work, served or not: objects are deleted through the storage version."""
+    """All versions of a CRD, even unserved ones, since deletion uses the storage version."""
 
     crd: Object
     prefix: str
@@ -78,13 +78,13 @@ class Installed:
 
 
 def fingerprint(crd: Object) -> object:
-    """What must be the same for a definition to be served as it is."""
+    """Return the CRD fields whose change requires reinstalling it."""
     names = (crd.get("status") or {}).get("acceptedNames")
     return crd["metadata"]["uid"], crd["spec"], names
 
 
 def build(crd: Object, parts: Parts) -> Installed:
-    """Nothing is read or written yet: `fan` has to be fed."""
+    """Build a CRD's versions without reading or writing anything. `fan` must then be fed."""
     versions = crd["spec"]["versions"]
     group = crd["spec"]["group"]
     kinds = {
@@ -100,7 +100,7 @@ def build(crd: Object, parts: Parts) -> Installed:
 
 
 OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
-"""Of definitions from the time before schemas were required."""
+"""The schema for CRDs that predate required schemas."""
 
 
 def _version(

@@ -1,8 +1,7 @@
-"""Keeps the catalogue true to the definitions that this server's cache holds.
+"""Keeps the catalogue in sync with the CRDs in this server's cache.
 
-Every server does this for itself: it learns of definitions as it learns of any object, by the
-feed of its caches. A request for a resource that is not served waits until the cache is as new
-as the store, so no server denies what another has already established.
+Every server does this for itself. A request for an unknown resource waits until the cache is as new
+as the store, so no server denies a resource that another has already established.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ WAIT_S = 3.0
 
 
 class Definitions:
-    """`start` after the caches have been composed; what is served follows by itself."""
+    """Installs CRDs automatically. Call `start` after the caches have been created."""
 
     def __init__(self, parts: Parts, catalogue: Catalogue) -> None:
         self._parts, self._catalogue = parts, catalogue
@@ -51,18 +50,18 @@ class Definitions:
             await self._withdraw(name)
 
     def installed(self, name: str) -> Installed | None:
-        """A definition at work, by its name."""
+        """Return an installed CRD by name."""
         return self._installed.get(name)
 
     async def settled(self) -> None:
-        """Wait, for a while, until what the cache knows of definitions is served."""
+        """Wait, with a timeout, until all CRDs in the cache are served."""
         if not self._settled.is_set():
             with contextlib.suppress(TimeoutError):
                 async with timeout(self._parts.seams.clock, WAIT_S):
                     await self._settled.wait()
 
     async def _catch_up(self, key: str) -> None:
-        """Groups of custom resources have a dot in their name."""
+        """Catch up with the store if the key could be custom: such groups contain a dot."""
         if "." in key.partition("/")[0]:
             await self._parts.feed.fresh()
             await self.settled()
@@ -79,7 +78,7 @@ class Definitions:
                 await self._parts.feed.ready.wait()
                 await self._sync()
             except StoreError as error:
-                log.warning("custom resources cannot be read: %s", error)
+                log.warning("failed to load custom resources: %s", error)
                 await self._parts.seams.clock.sleep(RETRY_S)
                 self._changed.set()
             except Exception as error:
@@ -90,7 +89,7 @@ class Definitions:
                 self._settled.set()
 
     async def _sync(self) -> None:
-        """Withdraw first: names may have passed from one definition to another."""
+        """Remove outdated CRDs and then install new ones, as names may have moved between them."""
         wanted = self._wanted()
         for name, now in list(self._installed.items()):
             crd = wanted.get(name)
@@ -102,8 +101,9 @@ class Definitions:
                 await self._try(name, crd)
 
     async def _try(self, name: str, crd: Object) -> None:
-        """One definition that cannot be used (a newer server may have written it) is left out
-        until it changes; it holds up no other.
+        """Install a CRD, or skip it until it changes if it is unusable.
+
+        A newer server may have written it, and it must not block the others.
         """
         self._unusable.pop(name, None)
         try:

@@ -1,7 +1,6 @@
-"""Discovery: what is served, in the old form (one document a version) and in the aggregated one.
+"""Discovery documents, in the legacy format (one per version) and the aggregated format.
 
-Belongs here: documents of resources, of this server and of others behind it, and serving them.
-Does not: finding out what others serve.
+They cover this server and the aggregated servers. `aggregation` fetches what the latter serve.
 """
 
 from cluster.apiserver.discovery.served import CurrentDiscovery, Others, RemoteVersion

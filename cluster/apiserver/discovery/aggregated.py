@@ -1,4 +1,4 @@
-"""The aggregated form: one document of all groups (apidiscovery.k8s.io)."""
+"""The aggregated discovery format: one document for all groups (apidiscovery.k8s.io)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LIST_KIND = "APIGroupDiscoveryList"
 
 
 def document(version: str, groups: Sequence[Document]) -> Document:
-    """`version`: of the form itself."""
+    """Build the document. `version` is that of the format."""
     return {
         "kind": LIST_KIND,
         "apiVersion": f"{GROUP}/{version}",
@@ -25,7 +25,7 @@ def document(version: str, groups: Sequence[Document]) -> Document:
 
 
 def group(name: str, versions: Sequence[Document]) -> Document:
-    """`versions`: the preferred first."""
+    """Build a group's entry. `versions` starts with the preferred one."""
     metadata: Document = {"creationTimestamp": None}
     if name:
         metadata["name"] = name
@@ -33,7 +33,7 @@ def group(name: str, versions: Sequence[Document]) -> Document:
 
 
 def version(name: str, listed: Sequence[Resource]) -> Document:
-    """A version that this server serves."""
+    """Build the entry of a version that this server serves."""
     return {
         "version": name,
         "resources": [_resource(r) for r in sorted(listed, key=lambda r: r.plural)],
@@ -42,7 +42,7 @@ def version(name: str, listed: Sequence[Resource]) -> Document:
 
 
 def use(resource: Resource) -> Document:
-    """What can be done with it, and what else it is called."""
+    """Return a resource's verbs, short names and categories."""
     found: Document = {"verbs": list(resource.verbs)}
     if resource.short_names:
         found["shortNames"] = list(resource.short_names)

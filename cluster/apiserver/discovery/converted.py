@@ -1,4 +1,4 @@
-"""From the old form of discovery to the aggregated one: every API server has at least the old."""
+"""Converts legacy discovery, which every API server supports, to the aggregated format."""
 
 from __future__ import annotations
 
@@ -10,10 +10,7 @@ Document = dict[str, Any]
 
 
 def version(document: Document, group: str, name: str) -> Document:
-    """The entry of a version, from its APIResourceList. Raises KeyError, TypeError, ...
-
-    Freshness is for the caller to say.
-    """
+    """Convert an APIResourceList, without freshness. Malformed input raises KeyError or similar."""
     listed = document.get("resources") or []
     found = {r["name"]: _resource(r, group, name) for r in listed if "/" not in r["name"]}
     for each in listed:

@@ -1,4 +1,4 @@
-"""The old form: lists of groups and versions, and one document of resources a version."""
+"""The legacy discovery format: lists of groups and versions, and resources per version."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def with_type(kind: str, document: Document) -> Document:
 
 
 def group(name: str, versions: Sequence[str]) -> Document:
-    """`versions`: the preferred first."""
+    """Build an APIGroup. `versions` starts with the preferred one."""
     entries = [{"groupVersion": f"{name}/{version}", "version": version} for version in versions]
     return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
@@ -27,8 +27,9 @@ def group(name: str, versions: Sequence[str]) -> Document:
 def resource_list(
     group_version: str, listed: Sequence[Resource], storage: Mapping[str, str] | None = None
 ) -> Document:
-    """`storage`: the apiVersion in which objects are stored, by group resource, where the tables
-    do not have it; None if nothing is stored at all.
+    """Build an APIResourceList.
+
+    `storage` maps custom resources to their storage apiVersion, or is None if nothing is stored.
     """
     entries: list[Document] = []
     for each in sorted(listed, key=lambda r: r.plural):
@@ -53,7 +54,7 @@ def _resource(resource: Resource) -> Document:
 
 
 def _storage_hash(resource: Resource, storage: str) -> str:
-    """Upstream's discovery.StorageVersionHash: of "group/version/kind" as it is stored."""
+    """Hash the stored "group/version/kind", like upstream's discovery.StorageVersionHash."""
     kept = keys.stored_as(resource)
     group_version = storage or kept.api_version
     text = f"{group_version if '/' in group_version else '/' + group_version}/{resource.kind}"

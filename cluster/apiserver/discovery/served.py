@@ -1,4 +1,4 @@
-"""Serves the documents; they are made anew on the first request after a change."""
+"""Serves the discovery documents, which are rebuilt on the first request after a change."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Document = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class RemoteVersion:
-    """What another server serves: `entry` is its version in the aggregated form."""
+    """A version that another server serves. `entry` is in the aggregated format."""
 
     group: str
     version: str
@@ -31,7 +31,7 @@ class RemoteVersion:
 
 
 class Others(Protocol):
-    """What stands behind this server. `generation` changes whenever the rest does."""
+    """The aggregated servers. `generation` changes whenever what they serve does."""
 
     @property
     def generation(self) -> object: ...
@@ -39,12 +39,12 @@ class Others(Protocol):
     def remote_versions(self) -> Sequence[RemoteVersion]: ...
 
     def priority(self, group: str, version: str) -> Priority:
-        """Of any version, remote or not."""
+        """Return the priority of any version, local or remote."""
         ...
 
 
 class CurrentDiscovery:
-    """Documents of what the catalogue holds and of what others serve."""
+    """The current documents for the catalogue and the aggregated servers."""
 
     def __init__(self, catalogue: Catalogue, others: Others) -> None:
         self._catalogue, self._others = catalogue, others
@@ -61,23 +61,23 @@ class CurrentDiscovery:
 
     @property
     def paths(self) -> list[str]:
-        """Every path that has a document."""
+        """All paths that have a document."""
         return self._current.paths
 
     def answer(self, request: Request) -> Response | None:
-        """None if the path has no discovery document."""
+        """Serve a discovery document, or return None if the path has none."""
         if not request.path.startswith("/api"):
             return None
         return self._current.answer(request)
 
 
 class Discovery:
-    """The documents of one set of resources."""
+    """The documents for one set of resources."""
 
     def __init__(
         self, served: Sequence[Resource], others: Others, storage: dict[str, str] | None = None
     ) -> None:
-        """`storage`: see `Catalogue.storage_versions`."""
+        """For `storage`, see `Catalogue.storage_versions`."""
         self._paths: dict[str, bytes] = {}
         self._aggregated: dict[tuple[str, str], bytes] = {}
         own: dict[tuple[str, str], list[Resource]] = {}
@@ -126,11 +126,11 @@ class Discovery:
 
     @property
     def paths(self) -> list[str]:
-        """Every path that has a document."""
+        """All paths that have a document."""
         return sorted(self._paths)
 
     def answer(self, request: Request) -> Response | None:
-        """None if the path has no discovery document."""
+        """Serve a discovery document, or return None if the path has none."""
         path = request.path.rstrip("/")
         plain = self._paths.get(path)
         if plain is None:
@@ -140,8 +140,8 @@ class Discovery:
             response = self._offer(path, plain, clause)
             if response is not None:
                 return response
-        if MediaType(PROTOBUF) in clauses:  # of one who takes no JSON at all
-            document = {"apiVersion": "v1", **json_codec.decode(plain)}  # /api does not say it
+        if MediaType(PROTOBUF) in clauses:  # The client accepts no JSON at all.
+            document = {"apiVersion": "v1", **json_codec.decode(plain)}  # /api omits it.
             return Response(200, protobuf.encode(document), PROTOBUF)
         raise status.not_acceptable((JSON, PROTOBUF))
 

@@ -1,6 +1,5 @@
-"""Priority and fairness: which requests run now, which wait, and which are sent away.
+"""API Priority and Fairness: decides which requests run, wait or are rejected.
 
-Belongs here: FlowSchemas (who belongs to which level), levels with their seats and queues, and
-the objects of both that every cluster has. Requests are only counted while they are served: the
-answer of a watch that has begun takes no seat.
+This package holds FlowSchema matching, the priority levels with their seats and queues, and the
+default objects of both. A watch holds no seat once its response has started.
 """

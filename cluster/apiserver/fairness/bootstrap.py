@@ -1,4 +1,4 @@
-"""The priority levels and FlowSchemas that every cluster has (upstream's names and numbers)."""
+"""The default priority levels and FlowSchemas, with upstream's names and values."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ KUBE_SYSTEM = "account:kube-system/*"
 
 
 def objects() -> list[Object]:
-    """Levels first."""
+    """Return the default objects, levels first."""
     return [*_levels(), *_schemas()]
 
 
@@ -157,7 +157,7 @@ PLURALS = {
 
 
 async def ensure(served: Mapping[str, ServedResource]) -> None:
-    """Create what is missing; what an administrator has changed stays."""
+    """Create the missing objects, and keep an administrator's changes."""
     for wanted in objects():
         place = served[f"{API_VERSION}/{PLURALS[wanted['kind']]}"]
         registry = place.registry

@@ -1,7 +1,7 @@
-"""How levels lend each other seats (pure): KEP-1040, "Priority levels: borrowing and adjustment".
+"""Seat borrowing between priority levels, as in KEP-1040. Pure.
 
-Each period every level's demand is measured. A level keeps at least what it may not lend, and what
-it needs of its own; what is left is divided so that all get the same fraction of what they want.
+Each level's demand is measured per period. A level keeps at least its non-lendable seats and as
+many of its own as it needs. The rest is divided so that all get the same fraction of their demand.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from dataclasses import dataclass
 
 PERIOD_S = 10.0
 SMOOTHING = 0.977
-"""How slowly a demand that has gone is forgotten: half of it after 5 minutes."""
+"""The decay of past demand, with a half-life of 5 minutes."""
 
 
 @dataclass(frozen=True)
 class Observed:
-    """A demand over a period, in seats: mean, standard deviation, maximum."""
+    """The mean, standard deviation and maximum of the seat demand over a period."""
 
     mean: float = 0.0
     deviation: float = 0.0
@@ -25,7 +25,7 @@ class Observed:
 
 
 class Demand:
-    """Integrates a demand over time; `set` costs a few additions."""
+    """Integrates demand over time. `set` costs only a few additions."""
 
     __slots__ = ("_area", "_high", "_since_s", "_squares", "_started_s", "_value", "smoothed")
 
@@ -43,7 +43,7 @@ class Demand:
             self._high = value
 
     def end_period(self, now_s: float) -> Observed:
-        """What was seen since the last one; `smoothed` follows."""
+        """Finish a period, update `smoothed`, and return the period's statistics."""
         self.set(self._value, now_s)
         length_s = now_s - self._started_s
         mean = self._area / length_s if length_s > 0 else self._value
@@ -57,7 +57,7 @@ class Demand:
 
 @dataclass(frozen=True)
 class Share:
-    """Of one level: the fewest and most seats it may have now, and how many it wants."""
+    """One level's current minimum, maximum and desired number of seats."""
 
     least: float
     most: float
@@ -65,10 +65,9 @@ class Share:
 
 
 def allocate(seats: int, shares: Sequence[Share]) -> list[int] | None:
-    """Seats for each: the same fraction of what each wants, within its bounds; None if the bounds
-    leave no way to give all seats away.
+    """Give each level the same fraction of its demand within its bounds, or None if impossible.
 
-    The sum of clamped fractions grows with the fraction, so bisection finds it.
+    The total grows with the fraction, so bisection finds it.
     """
     if sum(s.least for s in shares) > seats or sum(s.most for s in shares) < seats:
         return None
@@ -88,7 +87,7 @@ def allocate(seats: int, shares: Sequence[Share]) -> list[int] | None:
 
 
 def _rounded(exact: Sequence[float], seats: int) -> list[int]:
-    """Whole seats of the same sum: those cut off most get one more."""
+    """Round to whole seats with the same total, by largest remainder."""
     found = [math.floor(each + 1e-9) for each in exact]
     order = sorted(range(len(exact)), key=lambda at: found[at] - exact[at])
     for at in order[: max(0, seats - sum(found))]:

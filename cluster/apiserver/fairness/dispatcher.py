@@ -1,4 +1,4 @@
-"""Lets requests in: finds the flow and the level of each, and takes seats there."""
+"""Admits requests: finds each request's flow and priority level, and takes seats there."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Entry
 
 SEATS = 600
-"""Of a whole server: upstream's 400 reading and 200 writing requests."""
+"""The seats of a server: upstream's 400 read-only plus 200 mutating requests."""
 MAX_WIDTH, OBJECTS_A_SEAT = 10, 100
 REMEMBERED = 8192
 RETRY_AFTER_S = 1
@@ -29,7 +29,7 @@ HEADERS = "X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where a kind of request belongs. `headers` tell the client."""
+    """The level and flow of a kind of request, and the response headers that name them."""
 
     level: Level
     flow: int
@@ -37,11 +37,11 @@ class Place:
 
 
 class Overloaded(status.ApiError):
-    """There was no place to wait, or it took too long."""
+    """The queue is full, or the request waited too long."""
 
 
 class Ticket:
-    """Seats that a request holds. `leave` may be called twice."""
+    """The seats that a request holds. `leave` is idempotent."""
 
     __slots__ = ("_level", "_seats", "headers")
 
@@ -56,7 +56,7 @@ class Ticket:
 
 
 FREE = Ticket(None, 0, {})
-"""For what takes no seats."""
+"""The ticket of requests that take no seats."""
 
 
 _METRICS: tuple[tuple[str, str, Callable[[Level], int]], ...] = (
@@ -70,7 +70,7 @@ _METRICS: tuple[tuple[str, str, Callable[[Level], int]], ...] = (
 
 
 class Fairness:
-    """Follows the caches of FlowSchemas and PriorityLevelConfigurations."""
+    """The dispatcher. It tracks the FlowSchema and PriorityLevelConfiguration caches."""
 
     def __init__(
         self, flow_schemas: ResourceCache, levels: ResourceCache, clock: Clock, seats: int = SEATS
@@ -88,7 +88,7 @@ class Fairness:
         )
 
     async def enter(self, asked: Attributes, width: int) -> Ticket:
-        """Wait for the request's turn; 429 if there is no place to wait, or it takes too long."""
+        """Wait for seats. Raises a 429 if the queue is full or the wait times out."""
         if self._follows.catch_up():
             self._rebuild()
         place = self._place(asked)
@@ -100,13 +100,13 @@ class Fairness:
         return Ticket(place.level, seats, place.headers)
 
     async def run(self) -> None:
-        """Let levels lend each other seats, once a period."""
+        """Redistribute seats between levels once per period."""
         while True:
             await self._clock.sleep(borrowing.PERIOD_S)
             self.adjust()
 
     def adjust(self) -> None:
-        """Divide the seats anew by what was asked for since the last time."""
+        """Redistribute seats according to the demand in the last period."""
         levels, now_s = list(self.levels.values()), self._clock.now()
         shares = [_share(level, level.demand.end_period(now_s)) for level in levels]
         usual = [level.shape.nominal for level in levels]
@@ -116,7 +116,7 @@ class Fairness:
                 level.adjust(max(1, seats))
 
     def metrics(self) -> list[str]:
-        """Lines in Prometheus' text form, under upstream's names."""
+        """Return the metrics as Prometheus text, under upstream's names."""
         lines: list[str] = []
         for name, about, of in _METRICS:
             lines += [f"# HELP {name} {about}", f"# TYPE {name} gauge"]
@@ -136,7 +136,7 @@ class Fairness:
         return found
 
     def _search(self, asked: Attributes) -> Place:
-        """Before the objects are there nothing is limited: the server is still starting."""
+        """Find a request's place. During startup, before any objects exist, nothing is limited."""
         for schema in self._ordered:
             if schema.level in self.levels and schema.fits(asked):
                 flow = f"{schema.name}/{schema.flow(asked)}".encode()
@@ -162,7 +162,7 @@ class Fairness:
         self._configured.pop(key.rpartition("/")[2], None)
 
     def _rebuild(self) -> None:
-        """Levels whose shape stays keep their queues; others drain while new ones take over."""
+        """Rebuild the levels. Unchanged levels keep their queues, and replaced ones drain."""
         self._ordered = schemas.ordered(list(self._schemas.values()))
         self._known.clear()
         total = sum(_shares(obj) for obj in self._configured.values()) or 1
@@ -176,7 +176,7 @@ class Fairness:
 
 
 def _share(level: Level, seen: Observed) -> Share:
-    """A level that nothing limits takes of the common seats what it is entitled to."""
+    """Compute a level's share. An exempt level still takes its part of the seats."""
     shape = level.shape
     own, high = shape.nominal, math.ceil(seen.high)
     least = max(shape.least, min(own, high))
@@ -216,5 +216,5 @@ def _shape(obj: Mapping[str, Any], seats: int, total: int) -> Shape:
 
 
 def width(objects: int) -> int:
-    """The seats of a request that lists so many objects."""
+    """Return the seats for a list of this many objects."""
     return min(MAX_WIDTH, max(1, math.ceil(objects / OBJECTS_A_SEAT)))

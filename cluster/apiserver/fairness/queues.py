@@ -1,8 +1,8 @@
-"""A priority level: so many seats, and fair queues for who finds none free.
+"""A priority level: its seats, and fair queues for the requests that find none free.
 
-A flow is dealt a hand of queues by its hash (shuffle sharding) and joins the shortest, so that a
-busy flow meets a quiet one in few of its queues. Queues are served by start-time fair queuing
-(Goyal, Vin, Cheng 1996): the queue that has had the least of the seats comes next.
+A flow's hash selects a hand of queues (shuffle sharding), and a request joins the shortest, so a
+busy flow shares few queues with a quiet one. Queues are served by start-time fair queuing (Goyal,
+Vin, Cheng 1996): the queue that has used the fewest seats goes next.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from actors.seams.clock import Clock
 from cluster.apiserver.fairness.borrowing import Demand
 
 QUEUE_WAIT_S = 15.0
-"""A quarter of the time that a request has, as upstream."""
+"""A quarter of the request timeout, as upstream."""
 
 
 class Rejected(Exception):
-    """There is no seat, and no place to wait for one; the message is upstream's reason."""
+    """There is neither a seat nor room in a queue. The message is upstream's reason."""
 
 
 @dataclass(frozen=True)
 class Shape:
-    """`queues` 0: who finds no free seat is rejected. `seats` None: there is no limit.
+    """A level's configuration. With 0 `queues`, excess requests are rejected.
 
-    `nominal`: its part of the server's seats. `least` and `most`: how few seats are left to it
-    when it has lent all that it may, and how many it has when it has borrowed all that it may.
+    `seats` is None for no limit. `nominal` is the level's share of the server's seats, `least` what
+    remains after maximum lending, and `most` what it has after maximum borrowing.
     """
 
     seats: int | None
@@ -42,16 +42,16 @@ class Shape:
 
 @dataclass
 class _Queue:
-    """`start`: the virtual time at which its next request may begin."""
+    """A queue. `start` is the virtual time at which its next request may start."""
 
     waiting: deque[tuple[asyncio.Future[None], int]] = field(default_factory=deque)
     start: float = 0.0
 
 
 class Level:
-    """`enter`, and `leave` with the seats that it gave once the request is served.
+    """A level. Call `enter`, and `leave` with the returned seats after serving the request.
 
-    `limit` is how many seats there are now: those of the shape, but for what is lent.
+    `limit` is the current number of seats, after lending and borrowing.
     """
 
     def __init__(self, shape: Shape, clock: Clock) -> None:
@@ -66,7 +66,7 @@ class Level:
         self._virtual = 0.0
 
     async def enter(self, flow: int, seats: int) -> int:
-        """Wait for seats, and how many were given. Raises Rejected; `flow`: a hash of 64 bits."""
+        """Wait for seats and return their number. `flow` is a 64-bit hash. Raises Rejected."""
         if self.shape.seats is not None:
             seats = min(seats, self.shape.seats)
         if not self.waiting and self._fits(seats):
@@ -79,17 +79,17 @@ class Level:
         return seats
 
     def leave(self, seats: int) -> None:
-        """Give the seats back; who waits for them goes on."""
+        """Release seats and dispatch waiting requests."""
         self._take(-seats)
         self._dispatch()
 
     def adjust(self, limit: int) -> None:
-        """Have so many seats from now on; who is seated stays."""
+        """Change the number of seats. Running requests keep theirs."""
         self.limit = limit
         self._dispatch()
 
     def _fits(self, seats: int) -> bool:
-        """Who is wider than the level has become gets a seat when nobody else has one."""
+        """Whether a request fits. One that is wider than the level runs when the level is empty."""
         return self.limit is None or not self.seats_used or self.seats_used + seats <= self.limit
 
     def _take(self, seats: int) -> None:
@@ -125,7 +125,7 @@ class Level:
             timer.cancel()
 
     def _forget(self, queue: _Queue, entry: tuple[asyncio.Future[None], int]) -> None:
-        """Who does not wait any more leaves the queue, or the seats that were just given."""
+        """Remove a cancelled request from its queue, or release the seats it was just given."""
         turn, seats = entry
         if entry in queue.waiting:
             queue.waiting.remove(entry)
@@ -161,7 +161,7 @@ def _expire(turn: asyncio.Future[None]) -> None:
 
 
 def dealt(flow: int, queues: int, hand_size: int) -> Sequence[int]:
-    """A hand of different queues for a flow, the same one each time (pure)."""
+    """Deal a flow a deterministic hand of distinct queues."""
     hand: list[int] = []
     for left in range(queues, queues - min(hand_size, queues), -1):
         flow, card = divmod(flow, left)

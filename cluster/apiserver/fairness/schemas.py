@@ -1,4 +1,4 @@
-"""FlowSchemas: to which flow of which level a request belongs (pure)."""
+"""Matches requests to FlowSchemas, which assign their flow and priority level. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ALL = "*"
 
 @dataclass(frozen=True)
 class Schema:
-    """A FlowSchema, ready for matching."""
+    """A parsed FlowSchema."""
 
     name: str
     uid: str
@@ -27,14 +27,14 @@ class Schema:
         return any(_fits(rule, asked) for rule in self.rules)
 
     def flow(self, asked: Attributes) -> str:
-        """What tells its flows apart."""
+        """Return the distinguisher of a request's flow."""
         if self.distinguisher == "ByUser":
             return asked.user.name
         return asked.namespace if self.distinguisher == "ByNamespace" else ""
 
 
 def parse(obj: Object) -> Schema:
-    """From a FlowSchema object."""
+    """Parse a FlowSchema object."""
     spec, metadata = obj["spec"], obj["metadata"]
     return Schema(
         metadata["name"],
@@ -47,7 +47,7 @@ def parse(obj: Object) -> Schema:
 
 
 def ordered(schemas: Sequence[Schema]) -> list[Schema]:
-    """In the order in which they are tried."""
+    """Sort schemas in matching order."""
     return sorted(schemas, key=lambda schema: (schema.precedence, schema.name))
 
 

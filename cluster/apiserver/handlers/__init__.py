@@ -1,5 +1,4 @@
-"""What each verb does, from a parsed request to an answer.
+"""The handlers of the API verbs and special subresources, from parsed request to response.
 
-Belongs here: one module for reading, watching, writing, deleting and each odd subresource. Does
-not: HTTP, paths, who may do what (checked before), storage.
+Routing and access control happen before them, and persistence is in `cluster.storage`.
 """

@@ -1,4 +1,4 @@
-"""PATCH with an apply configuration: server-side apply, which creates what is not there."""
+"""Server-side apply: PATCH with an apply configuration, which also creates missing objects."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ MAX_ANNOTATION_BYTES = 256 * 1024
 
 
 async def apply_patch(call: Call) -> Response:
-    """The object as it is after the apply: 201 if it is new, 409 with causes on conflicts."""
+    """Apply a configuration. Responds with 201 if it creates, or 409 with the conflicts."""
     encoder = call.encoder()
     writer = field_managers.writer(call)
     config = await offload.compute(read, call)
@@ -43,7 +43,7 @@ async def apply_patch(call: Call) -> Response:
             break
         except ApiError as error:
             if error.reason != "AlreadyExists" or attempt == ATTEMPTS - 1:
-                raise  # somebody else was quicker: apply onto theirs
+                raise  # Another client created it first, so apply onto that.
     return await encoder.one(written.data, 201 if written.created else 200)
 
 
@@ -77,10 +77,10 @@ def _conformed(call: Call, merged: Object) -> Object:
 
 
 def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Object:
-    """The live object with the configuration applied; ApiError 409 on conflicts, 400 on bad lists.
+    """Apply a configuration to the live object. Raises a 409 on conflicts or a 400.
 
-    What client-side apply set, kubectl may take over when it comes the server's way, and its
-    annotation is kept up to date, so that kubectl can go back.
+    kubectl may take over the fields of client-side apply. Its last-applied annotation is kept up to
+    date, so that it can switch back.
     """
     # The result shares parts with the configuration, and defaults must not leak into a retry.
     new = _merged(call, live, encoding.copied(config), writer)
@@ -95,7 +95,7 @@ def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Obj
 
 
 def _annotation(config: Object) -> str:
-    """The configuration as client-side apply would note it."""
+    """Return the configuration as client-side apply would record it."""
     metadata = dict(config["metadata"])
     notes = {k: v for k, v in (metadata.get("annotations") or {}).items() if k != LAST_APPLIED}
     metadata["annotations"] = notes
@@ -141,7 +141,7 @@ def _last_applied(live: Object | None) -> Object | None:
 
 
 def read(call: Call) -> Object:
-    """The configuration: checked, but without defaults, which nobody has asked for."""
+    """Decode and check the configuration, without defaults, which no manager has set."""
     config = document(call.request)
     _refuse_doubles(call.request, config)
     resource, name = call.resource, call.target.name
@@ -178,7 +178,7 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
 
 
 def _refuse_doubles(request: Request, config: Object) -> None:
-    """What stands twice is told with its line, as the YAML decoder tells it."""
+    """Report duplicate fields with their line numbers, as the YAML decoder does."""
     if not bodies.duplicates(request, YAML, config):
         return
     found = yaml_codec.duplicate_fields(request.body)
@@ -191,11 +191,11 @@ def _refuse_doubles(request: Request, config: Object) -> None:
 
 
 def document(request: Request) -> dict[str, Any]:
-    """The body as an object; 422 without a manager's name."""
+    """Decode the body. Raises a 422 without a field manager."""
     if not request.parameter("fieldManager"):
         text = "Required value: is required for apply patch"
         raise field_managers.refused("FieldValueRequired", text, "fieldManager")
-    if request.body.lstrip()[:1] == b"{":  # kubectl sends JSON, which is YAML, and quicker
+    if request.body.lstrip()[:1] == b"{":  # kubectl sends JSON, which is valid YAML but faster.
         try:
             return json_codec.decode(request.body)
         except BadRequest:

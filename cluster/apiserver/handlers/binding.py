@@ -1,4 +1,4 @@
-"""POST pods/NAME/binding: the scheduler's decision."""
+"""POST pods/NAME/binding, which records the scheduler's decision."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/see
 
 
 async def bind(call: Call) -> Response:
-    """Assign a pod to a node, once: 409 if it has one already or is being deleted."""
+    """Assign a pod to a node. Raises a 409 if it already has one or is being deleted."""
     binding = await offload.compute(bodies.read, call.request, "v1", "Binding")
     place(call, binding)
     name = call.target.name or binding["metadata"].get("name", "")
@@ -42,7 +42,7 @@ async def bind(call: Call) -> Response:
 
 
 def _writer(binding: Object) -> Writer:
-    """Who binds, as told in annotations that are not meant for the pod."""
+    """Remove and parse the annotations that identify the scheduler."""
     annotations = binding["metadata"].get("annotations") or {}
     identity, seen = annotations.pop(IDENTITY, ""), annotations.pop(SEEN, "")
     return Writer(identity, int(seen) if seen.isdecimal() else 0)

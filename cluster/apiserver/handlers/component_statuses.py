@@ -1,8 +1,7 @@
-"""Component statuses: deprecated, yet `kubectl get componentstatuses` still asks for them.
+"""The deprecated ComponentStatus API, for `kubectl get componentstatuses`.
 
-They are made up for each request: the store's members are asked how they are, in the order in which
-they are configured; the components that elect a leader are judged by the lease that the leader
-renews.
+Statuses are computed per request. The store's members are queried in their configured order, and
+leader-elected components are judged by their Lease.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ WARNING = "v1 ComponentStatus is deprecated in v1.19+"
 
 
 class ComponentStatuses:
-    """`members()` are those of the store; `lease(name)` is one of kube-system."""
+    """`members()` returns the store's members, and `lease(name)` a Lease in kube-system."""
 
     resources = (RESOURCE,)
 
@@ -45,7 +44,7 @@ class ComponentStatuses:
         return target.resource_key == "v1/componentstatuses"
 
     async def answer(self, request: Request, target: Target, user: User) -> Response:
-        """One of them, or all."""
+        """Respond with one status or the list."""
         if target.subresource or target.namespace:
             raise status.path_not_found()
         request.warnings.append(WARNING)
@@ -72,7 +71,7 @@ class ComponentStatuses:
         return {name: _component(name, problem) for name, problem in sorted(problems.items())}
 
     async def _store_problems(self) -> list[str]:
-        """Of each member: "" for a healthy one. A store that tells nothing of any counts as one."""
+        """Return each member's problem, or "". An unreachable store counts as one member."""
         try:
             return [_problem_of(member) for member in await self._members()]
         except (StoreError, TimeoutError) as error:

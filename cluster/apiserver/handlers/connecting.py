@@ -1,6 +1,6 @@
-"""pods/exec, /attach and /portforward: the connection is passed on to the kubelet of the pod.
+"""pods/exec, attach and portforward, which are proxied to the pod's kubelet.
 
-The kubelet speaks all protocols (WebSocket and SPDY), so nothing is translated here.
+The kubelet supports both WebSocket and SPDY, so nothing is translated here.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
 
 STREAMS = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
-"""As the API names them, and as kubelets do."""
+"""Each stream's parameter name in the API and in the kubelet."""
 
 
 async def execute(call: Call) -> Response | None:
@@ -47,7 +47,7 @@ async def port_forward(call: Call) -> Response | None:
 
 
 def _options(call: Call, kind: str) -> Object:
-    """As upstream decodes them from the query. What is not asked for is left out."""
+    """Decode the options from the query as upstream does, omitting unset ones."""
     options: Object = {"kind": kind, "apiVersion": "v1"}
     flags = [name for name, _ in STREAMS if call.request.flag(name)]
     options |= dict.fromkeys(flags, True)
@@ -57,9 +57,9 @@ def _options(call: Call, kind: str) -> Object:
 
 
 async def _admitted(call: Call, options: Object) -> Object:
-    """The pod. 404 if there is none, what admission says, 400 for what is no upgrade.
+    """Get the pod and run admission. Raises a 404, a denial, or a 400 without an upgrade.
 
-    Webhooks may change the options: what is done is read from them afterwards.
+    Webhooks may change the options, so callers must read them afterwards.
     """
     pod = json_codec.decode(await call.registry.get(call.namespace, call.target.name))
     await call.connect(options)

@@ -1,4 +1,4 @@
-"""Where a pod's containers are: which one is meant, and which kubelet has it."""
+"""Selects a pod's container and finds the kubelet that runs it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
 def choose_container(pod: Object, asked: str) -> str:
-    """The container that is meant; 400 in upstream's words if it is unclear or unknown."""
+    """Select a container. Raises upstream's 400 if the choice is ambiguous or unknown."""
     spec, name = pod["spec"], pod["metadata"]["name"]
     main = [c["name"] for c in spec.get("containers") or ()]
     initial = [c["name"] for c in spec.get("initContainers") or ()]
@@ -36,7 +36,7 @@ def choose_container(pod: Object, asked: str) -> str:
 
 
 async def kubelet_of(call: Call, node: str) -> tuple[str, int]:
-    """(host, port) where the node's kubelet listens."""
+    """Return the host and port of a node's kubelet."""
     nodes = call.context.find("v1/nodes").registry
     state = json_codec.decode(await nodes.get("", node)).get("status") or {}
     addresses = {a["type"]: a["address"] for a in reversed(state.get("addresses") or [])}

@@ -1,4 +1,4 @@
-"""DELETE: one object, or all of a collection that a selection matches."""
+"""DELETE for one object or for the matching objects of a collection."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ JOBS_ORPHAN = (
     "to remove them or set propagationPolicy=Orphan to suppress this warning"
 )
 COLLECTION_WORKERS = 32
-"""Objects of a collection that are deleted at once: their writes share the store's commits."""
+"""The number of concurrent deletions in a collection, which share the store's commits."""
 
 
 async def delete(call: Call) -> Response:
-    """A Status when the object is gone, the object itself while it is terminating."""
+    """Delete an object. Responds with a Status, or with the object while it is terminating."""
     encoder = call.encoder()
     options = await offload.compute(_options, call)
     await _admit(call, call.target.name, options)
@@ -48,7 +48,7 @@ def _options(call: Call) -> DeleteOptions:
 
 
 async def _admit(call: Call, name: str, options: DeleteOptions) -> None:
-    """Admission of the deletion of one object, as the cache knows it. 404 if there is none."""
+    """Run admission for deleting the cached object. Raises a 404 if it does not exist."""
     if options.dry_run and not call.dry_run:
         query = {**call.request.query, "dryRun": ["All"]}
         call = dataclasses.replace(call, request=dataclasses.replace(call.request, query=query))
@@ -70,7 +70,7 @@ def _gone(call: Call, written: Written) -> dict[str, Any]:
 
 
 async def delete_collection(call: Call) -> Response:
-    """Delete what a list would show; answers with the list of what it deleted."""
+    """Delete the objects that a list would return, and respond with the deleted ones."""
     encoder = call.encoder()
     options = await offload.compute(_options, call)
     page = await call.served.lister.list(await offload.compute(parameters.list_options, call))
@@ -85,13 +85,13 @@ async def delete_collection(call: Call) -> Response:
         async with asyncio.TaskGroup() as group:
             for _ in range(min(COLLECTION_WORKERS, len(page.entries))):
                 group.create_task(worker())
-    except ExceptionGroup as errors:  # what `except*` raises Python 3.11.2 wraps again
+    except ExceptionGroup as errors:  # Python 3.11.2 would wrap an error from `except*` again.
         raise errors.exceptions[0] from None
     return await encoder.many(Page(page.revision, [e for e in page.entries if e.key not in kept]))
 
 
 async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:
-    """Whether it was there. Raises ApiError if it may not be deleted."""
+    """Delete one object and return whether it existed. Raises ApiError if denied."""
     namespace, name = entry.fields["metadata.namespace"], entry.fields["metadata.name"]
     try:
         await _admit(call, name, options)
@@ -104,13 +104,13 @@ async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:
 
 
 def read_options(request: Request) -> DeleteOptions:
-    """DeleteOptions of the body, else of the query; 400 and 422 as upstream."""
+    """Read DeleteOptions from the body, or else the query. Raises a 400 or 422 as upstream."""
     given = _from_body(request) if request.body else _from_query(request)
     return parse_options(given)
 
 
 def parse_options(given: dict[str, Any]) -> DeleteOptions:
-    """From the JSON form of DeleteOptions."""
+    """Parse DeleteOptions from JSON."""
     propagation, orphan = given.get("propagationPolicy"), given.get("orphanDependents")
     if propagation is not None and orphan is not None:
         message = "Invalid value: OrphanDependents and DeletionPropagation cannot be both set"

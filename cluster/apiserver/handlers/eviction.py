@@ -1,6 +1,4 @@
-"""POST pods/NAME/eviction: deletes the pod if its PodDisruptionBudget allows it (upstream's
-EvictionREST).
-"""
+"""POST pods/NAME/eviction, which deletes a pod if its PodDisruptionBudget allows it."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ ATTEMPTS = 5
 
 
 async def evict(call: Call) -> Response:
-    """201 and a pod that goes; 429 while its budget allows no disruption."""
+    """Evict a pod. Responds with 201, or 429 while its budget allows no disruption."""
     eviction = await offload.compute(bodies.read, call.request, "policy/v1", "Eviction")
     place(call, eviction)
     if eviction["metadata"].get("name", call.target.name) != call.target.name:
@@ -55,14 +53,14 @@ async def _try(call: Call, options: DeleteOptions) -> None:
         pinned = options if not _needs_no_budget(pod) else _pin(options, pod)
         await _delete(call, pod, pinned)
     elif not meta.condition_is(pod, "Ready") and _may_go_unready(budget):
-        await _delete(call, pod, _pin(options, pod))  # Unless it becomes ready meanwhile.
+        await _delete(call, pod, _pin(options, pod))  # Fails if it becomes ready in the meantime.
     else:
         await _spend(call, budget, call.target.name, options.dry_run)
         await _delete(call, pod, options)
 
 
 def _needs_no_budget(pod: Object) -> bool:
-    """A pod that does not run yet, or any more, disrupts nothing."""
+    """Whether a pod is not running yet or any more, so that evicting it disrupts nothing."""
     ended = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed", "Pending")
     return ended or bool(pod["metadata"].get("deletionTimestamp"))
 
@@ -87,7 +85,7 @@ async def _budget_of(call: Call, pod: Object) -> Object | None:
 
 
 def _may_go_unready(budget: Object) -> bool:
-    """Pods that are not ready go always, or (by default) while enough others are healthy."""
+    """Whether unready pods may be evicted: always, or by default while the budget is met."""
     if budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return True
     found = budget.get("status") or {}
@@ -96,7 +94,7 @@ def _may_go_unready(budget: Object) -> bool:
 
 
 def _pin(options: DeleteOptions, pod: Object) -> DeleteOptions:
-    """Only the pod as it was judged, unless the client asked for a version itself."""
+    """Add preconditions for the examined pod version, unless the client gave its own."""
     asked = options.preconditions
     version = asked.resource_version or pod["metadata"]["resourceVersion"]
     uid = asked.uid or pod["metadata"]["uid"]
@@ -104,7 +102,7 @@ def _pin(options: DeleteOptions, pod: Object) -> DeleteOptions:
 
 
 async def _spend(call: Call, budget: Object, pod: str, dry_run: bool) -> None:
-    """Take one disruption from the budget, in one step with checking that there is one."""
+    """Atomically check and decrement the budget's allowed disruptions."""
 
     async def change(fresh: Object) -> Object:
         found = fresh.setdefault("status", {})
@@ -161,7 +159,7 @@ def _mark_insufficient(budget: Object, now_s: float) -> None:
 
 
 async def _delete(call: Call, pod: Object, options: DeleteOptions) -> None:
-    """Say in the pod why it goes, then delete it."""
+    """Add the DisruptionTarget condition to the pod, and delete it."""
     uid = options.preconditions.uid or pod["metadata"]["uid"]
     asked = options.preconditions.resource_version
 

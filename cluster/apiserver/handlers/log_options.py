@@ -1,4 +1,4 @@
-"""PodLogOptions, as they are read from the query of pods/log and checked (pure)."""
+"""Parses and validates the PodLogOptions in the query of pods/log. Pure."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from cluster.machinery.status import Cause
 
 FLAGS = ("follow", "previous", "timestamps")
 NUMBERS = {"tailLines": 0, "sinceSeconds": 1, "limitBytes": 1}
-"""The least that each may be."""
+"""The minimum of each numeric option."""
 STREAMS = ("All", "Stdout", "Stderr")
 
 
 def read(request: Request) -> dict[str, str]:
-    """The query for the kubelet. 400 for what cannot be read, 422 for what may not be."""
+    """Return the query for the kubelet. Raises a 400 if malformed, or a 422 if invalid."""
     query = {name: "true" for name in FLAGS if request.flag(name)}
     causes: list[Cause] = []
     for name, least in NUMBERS.items():

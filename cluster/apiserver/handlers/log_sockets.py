@@ -1,4 +1,4 @@
-"""pods/log over a WebSocket: the text in binary messages, or in base64."""
+"""pods/log over a WebSocket, in binary or base64 messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PROTOCOLS = ("binary.k8s.io", BASE64)
 
 
 async def send(request: Request, pieces: AsyncIterator[bytes]) -> None:
-    """Until the end of the pieces, or until the client leaves. 400 for a bad handshake."""
+    """Stream the log until it is done or the client disconnects. A bad handshake is a 400."""
     link, protocol = sockets.accept(request, PROTOCOLS)
     socket = WebSocket(link)
     await sockets.while_open(socket, link, _send(socket, pieces, protocol == BASE64))

@@ -1,4 +1,4 @@
-"""GET pods/NAME/log: what the kubelet of the pod's node sends, passed on as it arrives."""
+"""GET pods/NAME/log, which streams the log from the pod's kubelet."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ MAX_ERROR_BYTES = 4096
 
 
 async def logs(call: Call) -> Response | None:
-    """A plain-text stream; 400 if there is no one container to read from."""
+    """Stream a container's log as text. Raises a 400 if the container is ambiguous."""
     query = log_options.read(call.request)
     pod = json_codec.decode(await call.registry.get(call.namespace, call.target.name))
     container = choose_container(pod, call.request.parameter("container"))
     node = pod["spec"].get("nodeName")
     if not node:
-        return Response(200, b"", TEXT)  # as upstream: nothing has run, so nothing was said
+        return Response(200, b"", TEXT)  # As upstream: nothing has run, so the log is empty.
     host, port = await kubelet_of(call, node)
     path = f"/containerLogs/{call.namespace}/{call.target.name}/{container}"
     try:
@@ -49,7 +49,7 @@ async def _pass_on(call: Call, answer: Answer) -> None:
             stream.write(piece)
             await stream.drain()
     except (KubeletError, ConnectionError):
-        stream.abort()  # a clean end of the chunks would say that this was all
+        stream.abort()  # A clean end would suggest that the log is complete.
 
 
 async def _refusal(answer: Answer) -> status.ApiError:
@@ -60,10 +60,10 @@ async def _refusal(answer: Answer) -> status.ApiError:
             if len(text) > MAX_ERROR_BYTES:
                 break
     except KubeletError:
-        pass  # what has come so far has to do
+        pass  # Use what has arrived so far.
     message = text[:MAX_ERROR_BYTES].decode("utf-8", "replace").strip()
     if answer.status == 404:
         return status.failure(404, "NotFound", message or "not found", {})
     if answer.status == 400:
         return status.bad_request(message)
-    return status.internal_error(message or f"the kubelet answered {answer.status}")
+    return status.internal_error(message or f"the kubelet returned {answer.status}")

@@ -1,4 +1,4 @@
-"""Query parameters of reads: selectors, versions, limits. Errors are the client's (400, 422)."""
+"""Parses the selectors, versions and limits of reads. Errors are a 400 or 422."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ INITIAL_EVENTS = "sendInitialEvents"
 
 
 def selection(call: Call) -> Selection:
-    """What the path and the selectors ask for."""
+    """Build the selection from the path and the selectors."""
     try:
         labels = selectors.parse_labels(call.request.parameter("labelSelector"))
         fields = selectors.parse_fields(call.request.parameter("fieldSelector"))
@@ -27,7 +27,7 @@ def selection(call: Call) -> Selection:
     for requirement in fields.requirements:
         if requirement.path not in known:
             raise status.bad_request(f"field label not supported: {requirement.path}")
-    if call.target.name:  # the old way to watch one object: GET .../watch/pods/NAME
+    if call.target.name:  # The legacy way to watch one object: GET .../watch/pods/NAME
         one = selectors.FieldRequirement("metadata.name", True, call.target.name)
         fields = selectors.FieldSelector((*fields.requirements, one))
     return Selection(
@@ -38,7 +38,7 @@ def selection(call: Call) -> Selection:
 
 
 def list_options(call: Call) -> ListOptions:
-    """The options of a list, checked as upstream's ValidateListOptions does."""
+    """Parse a list's options, and validate them like upstream's ValidateListOptions."""
     request = call.request
     version = request.parameter("resourceVersion")
     match = request.parameter("resourceVersionMatch")
@@ -67,7 +67,7 @@ def _check_match(match: str, version: str, token: str) -> None:
 
 
 def refuse(field: str, text: str) -> None:
-    """422 for a parameter that may not stand where it does."""
+    """Raise a 422 for a parameter that is forbidden here."""
     _invalid("FieldValueForbidden", f"Forbidden: {text}", field)
 
 
@@ -76,25 +76,25 @@ def _invalid(reason: str, message: str, field: str) -> None:
 
 
 def check_version(text: str) -> None:
-    """400 unless it is empty or a number."""
+    """Raise a 400 unless a resource version is empty or a number."""
     if text and not (_VERSION.fullmatch(text) and int(text) < 2**63):
         message = f'Invalid value: "{text}": invalid resource version'
         raise status.bad_request(f"resourceVersion: {message}")
 
 
 def limit(call: Call) -> int:
-    """The page size; 0 for no limit."""
+    """Return the page size, or 0 for no limit."""
     return number(call, "limit")
 
 
 def number(call: Call, name: str) -> int:
-    """A parameter that is a count or a duration; 400 unless it is a number."""
+    """Parse a count or duration parameter. Raises a 400 unless it is a number."""
     text = call.request.parameter(name) or "0"
     return max(integer(text), 0)
 
 
 def integer(text: str) -> int:
-    """As Go reads an int64; 400 with its words otherwise."""
+    """Parse an int64 like Go, with Go's error message in a 400."""
     if not _NUMBER.fullmatch(text):
         raise status.bad_request(f'strconv.ParseInt: parsing "{text}": invalid syntax')
     if not -(2**63) <= int(text) < 2**63:

@@ -1,4 +1,4 @@
-"""PATCH: JSON, merge, strategic merge and apply, made on the newest version of the object."""
+"""PATCH with JSON, merge, strategic merge and apply patches, on the object's latest version."""
 
 from __future__ import annotations
 
@@ -34,8 +34,10 @@ Apply = Callable[[Object], Object]
 
 @dataclass(frozen=True)
 class Patch:
-    """`apply` makes it on an object. `parts`: the fields of the object that it names, so that the
-    others are as they were stored; None if that is not known. `doubles`: what it says twice.
+    """A parsed patch, which `apply` applies.
+
+    `parts` holds the top-level fields that it touches, or None if that is unknown. `doubles` holds
+    its duplicate fields.
     """
 
     apply: Apply
@@ -44,7 +46,7 @@ class Patch:
 
 
 async def patch(call: Call) -> Response:
-    """Change an object, or its status, by a patch."""
+    """Patch an object or its status."""
     if media_type(call.request) == APPLY_YAML:
         return await apply_patch(call)
     encoder = call.encoder()
@@ -73,7 +75,7 @@ async def patch(call: Call) -> Response:
 
 
 def media_type(request: Request) -> str:
-    """What kind of patch it is; 415 for unknown ones."""
+    """Return the patch's media type. Raises a 415 if it is unknown."""
     found = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if found not in SUPPORTED:
         raise status.unsupported_media_type(SUPPORTED)
@@ -81,7 +83,7 @@ def media_type(request: Request) -> str:
 
 
 def _patchable(request: Request, old: Object) -> Object:
-    """What a patch is made on: without managedFields, unless they are what it changes."""
+    """Return the object to patch, without managedFields unless the patch mentions them."""
     if b"managedFields" in request.body:
         return old
     metadata = {k: v for k, v in old["metadata"].items() if k != "managedFields"}
@@ -89,7 +91,7 @@ def _patchable(request: Request, old: Object) -> Object:
 
 
 def parse(request: Request, api_version: str, kind: str) -> Patch:
-    """The patch of a request. 415 for unknown types of patches, 400 for malformed ones."""
+    """Parse a request's patch. Raises a 415 for an unknown type, or a 400 if it is malformed."""
     type_ = media_type(request)
     if request.parameter("force"):
         text = "Forbidden: may not be specified for non-apply patch"
@@ -128,7 +130,7 @@ def _doubles(request: Request, document: Object) -> tuple[str, ...]:
 
 
 def _from_yaml(body: bytes) -> Any:
-    """JSON is what clients send; YAML is accepted where it is an object."""
+    """Parse a patch that is not JSON as a YAML object."""
     if body.lstrip()[:1] in (b"{", b"[", b""):
         raise status.bad_request("error decoding patch: invalid JSON")
     return yaml_codec.decode(body)
@@ -167,7 +169,7 @@ def conform(
 
 
 def _refused(request: Request, text: str) -> status.ApiError:
-    """422 with the patch."""
+    """Build a 422 that quotes the patch."""
     if media_type(request) == STRATEGIC_PATCH:
         text = _as_converter(text)
     shown = json.dumps(request.body.decode("utf-8", "replace"))
@@ -176,7 +178,7 @@ def _refused(request: Request, text: str) -> status.ApiError:
 
 
 def _as_converter(text: str) -> str:
-    """Upstream reads the outcome of these patches by a converter with words of its own."""
+    """Reword a type error as upstream's converter for strategic merge patches does."""
     found = _WRONG_TYPE.fullmatch(text)
     if found is None:
         return text

@@ -1,4 +1,4 @@
-"""pods/proxy, services/proxy and nodes/proxy: any request to what listens there."""
+"""pods/proxy, services/proxy and nodes/proxy, which forward arbitrary requests."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from cluster.machinery.meta import Object
 
 KINDS = {"pods": "PodProxyOptions", "services": "ServiceProxyOptions", "nodes": "NodeProxyOptions"}
 OWN_NETWORK = ipaddress.ip_network("127.0.0.0/16")
-"""Where this machine's own services listen; pods have other parts of the loopback network."""
+"""The range of the host's own services. Pods use other parts of the loopback network."""
 
 
 @dataclass(frozen=True)
 class Named:
-    """`[SCHEME:]NAME[:PORT]`; the port is a number or a name."""
+    """A proxy target, `[SCHEME:]NAME[:PORT]`. The port is a number or a name."""
 
     scheme: str
     name: str
@@ -33,7 +33,7 @@ class Named:
 
 
 def parse_name(text: str) -> Named:
-    """400 for what is no such name."""
+    """Parse a proxy target. Raises a 400 if it is malformed."""
     parts = text.split(":")
     if len(parts) == 1:
         return Named("", text, "")
@@ -45,7 +45,7 @@ def parse_name(text: str) -> Named:
 
 
 async def proxy(call: Call) -> Response | None:
-    """The backend's answer, or what it upgrades to."""
+    """Forward a request, including protocol upgrades."""
     plural = call.resource.plural
     named = parse_name(call.target.name)
     prefix, below = _split(call)
@@ -63,7 +63,7 @@ async def proxy(call: Call) -> Response | None:
 
 
 def _split(call: Call) -> tuple[str, str]:
-    """Our path up to `proxy`, and what is below it, both with their escapes."""
+    """Split the escaped path into the prefix up to `proxy` and the remainder."""
     parts = call.request.raw_path.split("/")
     end = 8 if call.resource.namespaced else 6
     below = "/".join(parts[end:])
@@ -71,7 +71,7 @@ def _split(call: Call) -> tuple[str, str]:
 
 
 def _to_folder(call: Call) -> Response:
-    """Without a slash at its end, relative links of the page would lead astray."""
+    """Redirect to the path with a trailing slash, so that relative links work."""
     query = f"?{call.request.raw_query}" if call.request.raw_query else ""
     location = f"{call.request.raw_path}/{query}"
     return Response(301, b"", "text/plain; charset=utf-8", {"Location": location})
@@ -118,7 +118,7 @@ def _service_port(service: Object, asked: str) -> Object:
 
 
 async def _node(call: Call, named: Named, prefix: str) -> Backend:
-    """The kubelet, unless another port is asked for."""
+    """Return a node's backend, which is its kubelet unless another port is given."""
     host, kubelet_port = await kubelet_of(call, named.name)
     if named.port in ("", str(kubelet_port)):
         return Backend(host, kubelet_port, call.context.kubelets.tls, prefix)
@@ -128,7 +128,7 @@ async def _node(call: Call, named: Named, prefix: str) -> Backend:
 
 
 def _backend(scheme: str, address: str, port: int, prefix: str) -> Backend:
-    """400 for addresses that no pod can have: this must not be a way into the machine."""
+    """Build a backend. Raises a 400 for addresses no pod can have, which protects the host."""
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -145,5 +145,5 @@ def _usual(scheme: str) -> str:
 
 
 def _unchecked(scheme: str) -> ssl.SSLContext | None:
-    """As upstream: nobody can say which certificate a pod has."""
+    """Return an unverified TLS context, as upstream, since pod certificates are unknown."""
     return unverified_context() if scheme == "https" else None

@@ -1,4 +1,4 @@
-"""GET: one object, or a list."""
+"""GET for one object or a list."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.storage import offload
 
 
 async def get(call: Call) -> Response:
-    """One object, as new as the client asks (by default: as new as any)."""
+    """Get an object at the requested resource version, or the latest by default."""
     encoder = call.encoder()
     version = call.request.parameter("resourceVersion")
     parameters.check_version(version)
@@ -17,7 +17,7 @@ async def get(call: Call) -> Response:
 
 
 async def list_(call: Call) -> Response:
-    """A list, or a page of one."""
+    """List objects, or one page of them."""
     encoder = call.encoder()
     options = await offload.compute(parameters.list_options, call)
     return await encoder.many(await call.served.lister.list(options))

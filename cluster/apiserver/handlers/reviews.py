@@ -1,6 +1,6 @@
-"""Questions about users: who is this token, who am I, may they, what may I.
+"""The review APIs: TokenReview, SelfSubjectReview and the access and rules reviews.
 
-They are created and never kept: the answer is the object with its status filled in.
+Reviews are never stored. The response is the object with its status filled in.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io/v1", "authorization.k8s.i
 
 @dataclass(frozen=True)
 class Asked:
-    """One question: the object, who asks it, and the namespace of the path."""
+    """One review: the object, the requesting user and the path's namespace."""
 
     obj: Object
     user: User
@@ -42,11 +42,11 @@ class Asked:
 
 
 Review = Callable[[Asked], Awaitable[Object]]
-"""Returns the status."""
+"""Computes a review's status."""
 
 
 class Reviews:
-    """All six kinds. `now_s` tells the wall time."""
+    """Serves all six kinds. `now_s` returns the wall time."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Reviews:
         return target.resource_key in self._reviews
 
     async def answer(self, request: Request, target: Target, user: User) -> Response:
-        """201 with the answered question; 404 and 405 for what is not asked this way."""
+        """Respond with 201 and the completed review. Other paths and verbs get a 404 or 405."""
         resource = resources.find(target.resource_key)
         if target.subresource or bool(target.namespace) != resource.namespaced:
             raise status.path_not_found()

@@ -1,4 +1,4 @@
-"""`/scale`: the autoscaling/v1 Scale of an object, read and written."""
+"""The `/scale` subresource, which reads and writes an object as an autoscaling/v1 Scale."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ async def get(call: Call) -> Response:
 
 
 async def update(call: Call) -> Response:
-    """PUT of a Scale: sets the replicas that are wanted."""
+    """Handle a PUT, which sets the desired replicas."""
     wanted = await offload.compute(bodies.read, call.request, API_VERSION, KIND)
     bodies.require_name(wanted, call.target.name)
     return await _write(call, lambda scale: wanted)
 
 
 async def patch(call: Call) -> Response:
-    """PATCH of a Scale."""
+    """Handle a PATCH."""
     media_type = patching.media_type(call.request)
     if media_type == applying.APPLY_YAML:
         return await _apply(call)
@@ -102,7 +102,7 @@ def _as_scale(call: Call, obj: Object) -> Object:
 
 
 async def _written(call: Call, change: Callable[[Object], Awaitable[Object]]) -> Response:
-    """The scale of the object as `change` has made it."""
+    """Update the object with `change`, and respond with its Scale."""
     written = await call.registry.update(
         call.namespace,
         call.target.name,
@@ -115,7 +115,7 @@ async def _written(call: Call, change: Callable[[Object], Awaitable[Object]]) ->
 
 
 async def _apply(call: Call) -> Response:
-    """Apply of a Scale: its replicas are those of the object, and so are their managers."""
+    """Apply a Scale. Its replicas field and that field's managers are the object's."""
     scale = await offload.compute(applying.document, call.request)
     bodies.require_kind(scale, API_VERSION, KIND)
     await offload.compute(applying.require_declared, call, scale, None, BUILTIN)
@@ -149,7 +149,7 @@ def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
 
 
 def _validator(call: Call) -> Validator:
-    """Admission sees scales, not what is scaled."""
+    """Return a validator that presents Scales to admission instead of the scaled objects."""
 
     async def validate(new: Object, old: Object | None) -> None:
         assert old is not None
@@ -166,7 +166,7 @@ async def _answer(call: Call, obj: Object) -> Response:
 
 
 def scale_of(call: Call, obj: Object) -> Object:
-    """500 if the object does not say how many replicas it wants, as upstream."""
+    """Build an object's Scale. Raises a 500 if it has no replicas field, as upstream."""
     try:
         return call.served.scale.scale_of(obj)
     except KeyError as error:
