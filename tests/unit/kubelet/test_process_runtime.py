@@ -277,7 +277,7 @@ def test_hooks_of_drivers_change_the_files_and_mounts_of_the_container_alone(
 @pytest.mark.parametrize(
     ("script", "timeout_s", "why"),
     [("echo no such gpu >&2; exit 3", 60, "exit status 3: no such gpu"),
-     ("sleep 100", 1, "has not ended after 1 s")],
+     ("sleep 100", 1, "timed out after 1 s")],
 )  # fmt: skip
 def test_a_hook_that_fails_keeps_the_container_from_starting(
     data_dir: str, script: str, timeout_s: int, why: str
