@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -98,9 +99,7 @@ def _find_problems(page: Page) -> Iterator[Content]:
     """Yield causes before their symptoms."""
     state, now_s = page.state, page.now_s
     if state.supervisor.is_current(now_s):
-        for name, entry in sorted(state.components.items()):
-            if faults := _faults(entry):
-                yield _component(name), f" has a fault: {faults}"
+        yield from _active_faults(page)
         for name, entry in sorted(state.components.items()):
             if not entry["ready"]:
                 yield _component(name), f" is not ready: {entry.get('detail') or entry['phase']}"
@@ -114,6 +113,17 @@ def _find_problems(page: Page) -> Iterator[Content]:
         yield from workloads.problems(page)
     else:
         yield f"The state of nodes and pods is unknown: {state.api.problem or 'loading'}"
+
+
+def _active_faults(page: Page) -> Iterator[Content]:
+    """Yield one line per kind of fault. A partition affects every component that it separates."""
+    affected: dict[str, list[str]] = defaultdict(list)
+    for name, entry in sorted(page.state.components.items()):
+        for fault in {*map(fault_name, entry.get("facts", {}).get("faults", ()))}:
+            affected[fault].append(name)
+    for fault, names in sorted(affected.items()):
+        others = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        yield f"A fault is active ({fault}) in ", _component(names[0]), others
 
 
 def _faults(entry: Entry) -> str:

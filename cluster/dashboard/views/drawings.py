@@ -25,10 +25,12 @@ def impaired_links(components: Components, peers: Mapping[str, str]) -> dict[Lin
     for name, entry in components.items():
         for each in (*entry.get("addresses", ()), peers.get(name, "")):
             owners[each].add(name)
+    # A shared address does not identify a component. Every node serves the cluster DNS address.
+    owner = {address: names.pop() for address, names in owners.items() if len(names) == 1}
     found: dict[Link, str] = {}
     for name, entry in components.items():
         for fault in entry.get("facts", {}).get("faults", ()):
-            for other in {owner for each in fault.get("to", ()) for owner in owners[each]} - {name}:
+            for other in {owner[each] for each in fault.get("to", ()) if each in owner} - {name}:
                 if _communicate(entry["kind"], components[other]["kind"]):
                     pair = frozenset((name, other))
                     found[pair] = "cut" if fault["cut"] else found.get(pair, "slow")

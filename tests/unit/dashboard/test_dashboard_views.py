@@ -91,6 +91,26 @@ def test_only_links_that_exist_are_drawn_as_impaired() -> None:
     }
 
 
+def test_the_dns_address_that_all_nodes_share_does_not_spread_a_fault() -> None:
+    slow = {"fault": "links", "cut": False, "to": ["one:1", "dns:53"]}
+    components = {
+        "api-server-0": component("api-server", "api:1", faults=[slow]),
+        "node-0": component("node", "") | {"addresses": ["zero:1", "dns:53"]},
+        "node-1": component("node", "") | {"addresses": ["one:1", "dns:53"]},
+    }
+    assert drawings.impaired_links(components, {}) == {
+        frozenset({"node-1", "api-server-0"}): "slow"
+    }
+
+
+def test_a_fault_in_many_components_is_one_problem(state: State) -> None:
+    cut = {"fault": "links", "cut": True, "to": []}
+    state.components = {f"node-{n}": component("node", f"{n}:1", faults=[cut]) for n in range(20)}
+    page = render(state, view="cluster")
+    assert page.count("A fault is active (links cut)") == 1
+    assert "and 19 more" in page
+
+
 def test_the_cause_of_a_crash_loop_is_the_exit_and_not_the_back_off() -> None:
     container = {
         "name": "main",
