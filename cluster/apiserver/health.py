@@ -1,4 +1,4 @@
-"""/healthz, /livez and /readyz: one line a check, as kubectl and load balancers expect them."""
+"""/healthz, /livez and /readyz, in kube-apiserver's format of one line per check."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.health_metrics import HealthMetrics
 TEXT = "text/plain; charset=utf-8"
 Check = Callable[[], str]
 Checks = Mapping[str, Check]
-"""Name -> a function that returns "" if all is well, else what is wrong."""
+"""Checks by name. Each returns "" on success, otherwise the problem."""
 
 
 _BOOTSTRAPPED = (
@@ -32,8 +32,10 @@ _REGISTERED = (
 
 
 def of_start(following: Check, bootstrapped: Check, registered: Check) -> dict[str, Check]:
-    """kube-apiserver's names for the steps of its start, each with the check that tells of it here:
-    the caches are filled, its own objects are there, and its API groups are registered.
+    """Map kube-apiserver's startup checks to ours.
+
+    Ours report that the caches are filled, the bootstrap objects exist and the API groups are
+    registered.
     """
     steps = ((_FOLLOWING, following), (_BOOTSTRAPPED, bootstrapped), (_REGISTERED, registered))
     found = {f"poststarthook/{name}": check for names, check in steps for name in names}
@@ -41,14 +43,14 @@ def of_start(following: Check, bootstrapped: Check, registered: Check) -> dict[s
 
 
 class HealthPages:
-    """`alive` for /livez and /healthz; /readyz has more; `/metrics/slis` counts them."""
+    """Serves /livez and /healthz from `alive`, /readyz with further checks, and /metrics/slis."""
 
     def __init__(self, alive: Checks, ready: Checks) -> None:
         self._metrics = HealthMetrics()
         self._pages = {"livez": alive, "readyz": {**alive, **ready}, "healthz": alive}
 
     def answer(self, request: Request) -> Response | None:
-        """None for other paths. `?verbose` shows the checks; `/readyz/NAME` asks for one."""
+        """Return None for other paths. `?verbose` lists the checks; `/readyz/NAME` runs one."""
         if request.path.rstrip("/") == "/metrics/slis":
             for name, every in self._pages.items():
                 self._failures(name, every)

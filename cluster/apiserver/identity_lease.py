@@ -1,6 +1,6 @@
-"""A Lease in kube-system for each API server that runs, so that users see which there are.
+"""Keeps a Lease in kube-system for each running API server.
 
-kubectl -n kube-system get leases -l apiserver.kubernetes.io/identity=kube-apiserver
+List them with `kubectl -n kube-system get leases -l apiserver.kubernetes.io/identity`.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ DURATION_S, RENEW_S = 3600, 10.0
 
 
 class IdentityLease:
-    """Call `refresh` often: it writes every RENEW_S, and then removes the Leases that are over."""
+    """Renews this server's Lease every RENEW_S and deletes expired ones. Call `refresh` often."""
 
     def __init__(self, served: ServedResource, seams: Seams, server: str) -> None:
-        """`served`: Leases; `server`: the name of this one."""
+        """`served` is the Lease resource, and `server` is the name of this server."""
         self._registry, self._seams, self._server = served.registry, seams, server
         self.name = name_of(server)
         self._holder = f"{self.name}_{seams.randomness.randbytes(16).hex()}"
@@ -66,19 +66,19 @@ class IdentityLease:
             lease = entry.decode()
             if has_ended(lease, self._seams.clock.wall()):
                 same = Preconditions(resource_version=lease["metadata"]["resourceVersion"])
-                with contextlib.suppress(ApiError):  # another server has done it, or it is renewed
+                with contextlib.suppress(ApiError):  # already deleted, or renewed meanwhile
                     options = DeleteOptions(preconditions=same)
                     await self._registry.delete(NAMESPACE, meta.name(lease), options)
 
 
 def name_of(server: str) -> str:
-    """As long as upstream's, which hides the host's name (pure)."""
+    """Return the Lease name. Like upstream's, it is a hash that hides the host name."""
     digest = hashlib.sha256(f"{server}/{COMPONENT}".encode()).digest()[:16]
     return f"apiserver-{base64.b32encode(digest).decode().rstrip('=').lower()}"
 
 
 def has_ended(lease: Object, now_s: float) -> bool:
-    """Pure."""
+    """Return whether the Lease has expired."""
     spec = lease.get("spec") or {}
     renewed = spec.get("renewTime")
     duration_s = float(spec.get("leaseDurationSeconds") or DURATION_S)

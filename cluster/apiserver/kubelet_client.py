@@ -1,4 +1,4 @@
-"""Requests to kubelets, whose answers are streamed as they are read."""
+"""Sends requests to kubelets and streams their responses."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ HEAD_TIMEOUT_S = 30.0
 
 
 class KubeletError(Exception):
-    """The kubelet could not be reached, or broke off before it had answered."""
+    """The kubelet was unreachable, or closed the connection before it had responded."""
 
 
 class Answer:
-    """Status and body of a kubelet's answer; iterate over `chunks`, and `close` in any case."""
+    """A kubelet's response. Iterate over `chunks`, and always call `close`."""
 
     def __init__(self, status: int, connection: Connection) -> None:
         self.status = status
         self._connection = connection
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """The body as it arrives. Raises KubeletError if it breaks off."""
+        """Yield the body as it arrives. Raises KubeletError if the connection is lost."""
         try:
             while piece := await self._connection.chunk():
                 yield piece
@@ -39,14 +39,14 @@ class Answer:
 
 
 class KubeletClient:
-    """Dials one connection a request: logs are rare, and streams may stay open for hours."""
+    """Opens one connection per request, because requests are rare and can last for hours."""
 
     def __init__(self, seams: Seams, tls: Mapping[str, str] | None) -> None:
         self._seams = seams
         self.tls: ssl.SSLContext | None = client_context(tls) if tls else None
 
     async def get(self, host: str, port: int, path: str, query: Mapping[str, str]) -> Answer:
-        """Send a GET and wait for the head of the answer."""
+        """Send a GET request and wait for the response headers."""
         target = f"{path}?{urlencode(query)}" if query else path
         connection = await self._dial(host, port)
         head = f"GET {target} HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n"

@@ -1,7 +1,6 @@
-"""The day on which a token of a secret was last used, as a label of the secret.
+"""Records the day on which a Secret's token was last used, in upstream's label on the Secret.
 
-Upstream's names. Since when this is noted stands in a config map, so that whoever deletes what is
-not used knows for how long it has been watched.
+A ConfigMap records when tracking began. The controller that deletes unused tokens needs that date.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ LAST_USED = "kubernetes.io/legacy-token-last-used"
 
 
 class LegacyTokenUse:
-    """Notes uses in the background, at most one write a secret and day."""
+    """Records uses in the background, with at most one write per Secret and day."""
 
     def __init__(self, seams: Seams, served: Mapping[str, ServedResource]) -> None:
         self._seams, self._served = seams, served
@@ -53,10 +52,10 @@ class LegacyTokenUse:
         try:
             await self._served["v1/secrets"].registry.update(namespace, name, change)
         except (ApiError, StoreError) as error:
-            log.info("the use of the token in %s/%s is not noted: %s", namespace, name, error)
+            log.info("cannot record the use of token %s/%s: %s", namespace, name, error)
 
     async def begin(self) -> None:
-        """Say since when uses are noted, unless an earlier server has."""
+        """Record when tracking began, unless another server has already done so."""
         try:
             await self._served["v1/configmaps"].registry.create({
                 "kind": "ConfigMap",

@@ -1,4 +1,4 @@
-"""Finds objects for the server's own use: in the watch caches, else in the store."""
+"""Looks up objects for the server's own use, in the watch caches or the store."""
 
 from __future__ import annotations
 
@@ -12,28 +12,28 @@ from cluster.storage.entry import Entry
 
 
 class Lookup:
-    """By resource key ("v1/secrets"), namespace and name."""
+    """Finds objects by resource key ("v1/secrets"), namespace and name."""
 
     def __init__(self, served: Mapping[str, ServedResource]) -> None:
         self._served = served
 
     def entry(self, resource: str, namespace: str, name: str) -> Entry | None:
-        """As the watch cache holds it: the same one until the object changes."""
+        """Return the cache entry. The same instance is returned until the object changes."""
         registry = self._served[resource].registry
         return registry.cache.get(registry.key(namespace, name))
 
     def cached(self, resource: str, namespace: str, name: str) -> Object | None:
-        """What the watch cache holds."""
+        """Return the object from the watch cache."""
         entry = self.entry(resource, namespace, name)
         return None if entry is None else entry.decode()
 
     async def find(self, resource: str, namespace: str, name: str) -> Object | None:
-        """From the cache, else from the store."""
+        """Return the object from the cache, or from the store if it is not cached."""
         found = self.cached(resource, namespace, name)
         return await self.newest(resource, namespace, name) if found is None else found
 
     async def newest(self, resource: str, namespace: str, name: str) -> Object | None:
-        """What the store holds now."""
+        """Return the current object from the store."""
         try:
             return json_codec.decode(await self._served[resource].registry.get(namespace, name))
         except ApiError as error:

@@ -1,7 +1,7 @@
-"""Which API servers live: each holds a key under a store lease, and names all of them in the
-Endpoints and EndpointSlice of the Service `default/kubernetes`.
+"""Publishes the live API servers as endpoints of the Service `default/kubernetes`.
 
-A server that dies stops renewing its lease, its key goes, and the others drop its address.
+Each server holds a key under a store lease. When a server dies, its lease expires and the others
+remove its address from the Endpoints and the EndpointSlice.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Membership:
         self._lease_id = 0
 
     async def refresh(self) -> None:
-        """Renew this server's own key, then make the endpoints say who is there."""
+        """Renew this server's key, then publish the live servers."""
         await self._renew()
         await self._publish(await self._live())
 
@@ -47,7 +47,7 @@ class Membership:
                 await self._store.lease_keep_alive(self._lease_id)
                 return
             except LeaseNotFound:
-                log.warning("the lease of this API server ran out: taking a new one")
+                log.warning("the lease of this API server expired; acquiring a new one")
         lease = await self._store.lease_grant(LEASE_S)
         await self._store.put(self._key().encode(), b"", lease=lease.id)
         self._lease_id = lease.id
@@ -56,7 +56,7 @@ class Membership:
         return f"{keys.ENDPOINT_LEASES}{self._own[0]}:{self._own[1]}"
 
     async def leave(self) -> None:
-        """Drop out at once instead of when the lease ends."""
+        """Remove this server immediately, without waiting for its lease to expire."""
         if self._lease_id:
             lease_id, self._lease_id = self._lease_id, 0
             await self._store.lease_revoke(lease_id)
@@ -74,7 +74,7 @@ class Membership:
 
 
 async def _apply(served: ServedResource, wanted: dict[str, Any]) -> None:
-    """Create the object, or replace all but its metadata."""
+    """Create the object, or replace everything except its metadata."""
     defaulting.apply(wanted)
 
     async def change(old: dict[str, Any]) -> dict[str, Any]:
@@ -94,12 +94,12 @@ async def _create(served: ServedResource, wanted: dict[str, Any]) -> None:
     try:
         await served.registry.create(encoding.copied(wanted))
     except ApiError as error:
-        if error.reason != "AlreadyExists":  # another server was quicker: next time
+        if error.reason != "AlreadyExists":  # another server created it first
             raise
 
 
 def endpoints(live: Sequence[Address]) -> dict[str, Any]:
-    """One subset a port, as in upstream's lease endpoint reconciler."""
+    """Build one subset per port, like upstream's lease endpoint reconciler."""
     subsets = [
         {
             "addresses": [{"ip": host} for host, p in sorted(live) if p == port],
@@ -116,7 +116,7 @@ def endpoints(live: Sequence[Address]) -> dict[str, Any]:
 
 
 def slice_of(live: Sequence[Address]) -> dict[str, Any]:
-    """A slice has one list of ports, so it names the servers on the most usual one."""
+    """Build the EndpointSlice. It has one port list, so it covers the most common port."""
     ports = [port for _, port in live]
     port = max(sorted(set(ports)), key=ports.count) if ports else 0
     hosts = sorted(host for host, p in live if p == port)

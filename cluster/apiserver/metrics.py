@@ -1,4 +1,4 @@
-"""What this server counts, as Prometheus text."""
+"""The API server's metrics, in the Prometheus text format."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.histogram import Histogram
 
 SLOW_S = (0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 BUCKETS_S = (0.005, 0.025, *SLOW_S)
-"""Upper bounds: kube-apiserver's."""
+"""The same bucket bounds as kube-apiserver's."""
 REQUESTS, TERMINATIONS = "apiserver_request_total", "apiserver_request_terminations_total"
 DURATION, OWN = "apiserver_request_duration_seconds", "apiserver_request_sli_duration_seconds"
 
@@ -23,13 +23,15 @@ class Metrics:
         self._requests: Counter[tuple[Labels, int]] = Counter()
         self._terminations: Counter[tuple[Labels, int]] = Counter()
         self._durations = defaultdict[str, Histogram](lambda: Histogram(BUCKETS_S))
-        """By verb alone: those without waiting are what objectives are about."""
+        """Durations by verb only. The latency objectives use the other set, which excludes
+        waits.
+        """
         self._own = defaultdict[Labels, Histogram](lambda: Histogram(SLOW_S))
 
     def observe(self, labels: Labels, code: int, duration_s: float, outside_s: float) -> None:
-        """One request that has been answered. Durations of watches are not kept.
+        """Record a completed request. Durations of watches are not recorded.
 
-        `outside_s`: how much of its time it waited for its turn and for webhooks.
+        `outside_s` is the time that the request spent in queues and webhooks.
         """
         self._requests[labels, code] += 1
         if labels.verb == "WATCH":
@@ -39,12 +41,11 @@ class Metrics:
             self._own[labels].observe(duration_s - outside_s)
 
     def terminated(self, labels: Labels, code: int) -> None:
-        """The server gave the request up to protect itself: it is overloaded, or too slow."""
+        """Record a request that the server terminated because of overload or a timeout."""
         self._terminations[labels, code] += 1
 
     def text(self, gauges: Iterable[tuple[str, str, float]], others: Iterable[str] = ()) -> bytes:
-        """The exposition format. `gauges`: (name, help, value) of what others keep; `others`:
-        lines of theirs."""
+        """Render all metrics, with extra `gauges` (name, help, value) and the lines in `others`."""
         lines = [
             *others,
             *_counts(REQUESTS, self._requests),

@@ -1,4 +1,4 @@
-"""Which shape and encoding a client wants (Accept) and sends (Content-Type). Pure."""
+"""Content negotiation from the Accept and Content-Type headers (pure)."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ META_GROUP = "meta.k8s.io"
 META_VERSIONS = ("v1", "v1beta1")
 SHAPES = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 TYPED = frozenset({"", "PartialObjectMetadata", "PartialObjectMetadataList"})
-"""Shapes of built-in objects that have a protobuf message; a Table has none (as upstream)."""
+"""Shapes of built-in objects that have a protobuf message. As upstream, Table has none."""
 CUSTOM = TYPED - {""}
-"""Those of custom resources: only their metadata has one."""
+"""For custom resources, only the metadata shapes have a protobuf message."""
 UNTYPED = frozenset[str]()
 
 
 @dataclass(frozen=True, slots=True)
 class ResponseFormat:
-    """How to answer: `shape` is "" (the object itself), or one of SHAPES in `version`."""
+    """The format of a response. `shape` is "" for the object itself, or one of SHAPES."""
 
     shape: str = ""
     version: str = "v1"
@@ -33,7 +33,7 @@ class ResponseFormat:
 
     @property
     def content_type(self) -> str:
-        """The media type to answer with; a watch of objects is plain JSON too."""
+        """The media type of the response. A watch of whole objects is also plain JSON."""
         if not self.shape:
             return self.encoding
         return f"{self.encoding};as={self.shape};v={self.version};g={META_GROUP}"
@@ -41,10 +41,11 @@ class ResponseFormat:
 
 @lru_cache(maxsize=256)
 def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -> ResponseFormat:
-    """The best answer that can be given; 406 if there is none. No header means JSON.
+    """Choose the best acceptable format. Responds with 406 if there is none. JSON is the
+    default.
 
-    `messages`: the shapes that have a protobuf form. Of whole objects, JSON is given instead to who
-    takes it too: it is there already, while protobuf is made for each reader.
+    `messages` lists the shapes that have a protobuf form. For whole objects, JSON is preferred if
+    the client accepts both: JSON is stored, whereas protobuf must be encoded for each reader.
     """
     if not accept:
         return ResponseFormat()
@@ -59,7 +60,7 @@ def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -
 
 @lru_cache(maxsize=256)
 def plain_encoding(accept: str) -> str:
-    """For what must be told however little the client accepts, as errors: JSON or protobuf."""
+    """Choose JSON or protobuf for a response that must always be sent, such as an error."""
     names = {clause.name for clause in parse_accept(accept)}
     return PROTOBUF if PROTOBUF in names and names.isdisjoint(AS_JSON) else JSON
 
@@ -80,7 +81,7 @@ def _offer(clause: MediaType, tables: bool, messages: frozenset[str]) -> Respons
 
 
 def body_type(content_type: str) -> str:
-    """The media type of a request body; 415 if it cannot be read. No header means JSON."""
+    """Return the body's media type, JSON by default. Responds with 415 if it is unsupported."""
     name = content_type.partition(";")[0].strip().lower()
     if name in ("", JSON):
         return JSON

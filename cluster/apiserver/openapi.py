@@ -1,4 +1,4 @@
-"""OpenAPI documents as bytes: made on first use, then served from memory with an ETag."""
+"""Serves OpenAPI documents. Each is built on first use and cached with an ETag."""
 
 from __future__ import annotations
 
@@ -31,24 +31,24 @@ Document = Deferred[tuple[bytes, str]]
 
 
 class Others(Protocol):
-    """Documents of the servers behind this one. `generation` changes with them."""
+    """The documents of aggregated API servers. `generation` changes when they change."""
 
     @property
     def generation(self) -> int: ...
 
     def index(self) -> Mapping[str, str]:
-        """Version 3: URLs by `apis/GROUP/VERSION`."""
+        """Return the OpenAPI v3 URLs by `apis/GROUP/VERSION`."""
         ...
 
     def document(self, root: str) -> bytes | None:
-        """Version 3 of one of them, if it is answered here."""
+        """Return the OpenAPI v3 document of a group version, if this server provides it."""
         ...
 
     def v2_documents(self) -> Sequence[dict[str, Any]]: ...
 
 
 class OpenApi:
-    """Documents of what the catalogue holds. A change remakes only what it concerns."""
+    """Documents for the catalogue's resources. A change rebuilds only the affected ones."""
 
     def __init__(self, catalogue: Catalogue, release: str, others: Others) -> None:
         self._catalogue, self._release, self._others = catalogue, release, others
@@ -59,7 +59,7 @@ class OpenApi:
         self._descriptions = Descriptions()
 
     async def answer(self, request: Request) -> Response | None:
-        """None if the path is none of ours."""
+        """Return None for paths that are not OpenAPI documents of this server."""
         path = request.path.rstrip("/")
         if not path.startswith("/openapi/"):
             return None
@@ -79,7 +79,7 @@ class OpenApi:
         return response
 
     def _follow(self) -> None:
-        """Forget the documents of groups whose resources have changed."""
+        """Discard the documents of groups whose resources have changed."""
         now = self._catalogue.generation, self._others.generation
         if self._generation == now:
             return

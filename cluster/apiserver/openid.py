@@ -1,4 +1,4 @@
-"""Pages by which others learn to verify service accounts' tokens (OIDC discovery, JWKS)."""
+"""OIDC discovery and JWKS endpoints, with which others verify service account tokens."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ _HOST = re.compile(r"(\[[0-9a-fA-F:.]+\]|[\w.-]+)(:\d+)?", re.A)
 
 
 class OpenIdPages:
-    """Both documents of one issuer.
+    """Serves both documents of one issuer.
 
-    Clients find the second where they have found the first: pods know this server by another
-    address than people outside, and neither may reach the other's.
+    The JWKS URL uses the address at which the client requested the discovery document. Pods and
+    external clients use different addresses, and may be unable to reach each other's.
     """
 
     def __init__(self, issuer: Issuer, address: str) -> None:
-        """`address`: for clients that do not say whom they ask."""
+        """`address` is used for requests without a Host header."""
         self._issuer, self._address = issuer, address
 
     def answer(self, request: Request) -> Response | None:
-        """None for other paths."""
+        """Return None for other paths."""
         path = request.path.rstrip("/")
         if path not in PATHS:
             return None

@@ -1,4 +1,4 @@
-"""JSON for people: indented for whoever asks for it, and for browsers, curl and wget."""
+"""Indents JSON responses on request, and for browsers, curl and wget."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cluster.storage import offload
 
 PROGRAMS = ("curl", "Wget", "Mozilla/5.0")
 OBJECTS = ("/api", "/version")
-"""Where answers are objects; other documents go out as they are."""
+"""Path prefixes whose responses are API objects. Other documents are not indented."""
 
 
 def wanted(request: Request) -> bool:
@@ -24,7 +24,7 @@ def wanted(request: Request) -> bool:
 
 
 async def shown(request: Request, response: Response) -> Response:
-    """The answer, indented if that is wanted."""
+    """Return the response, indented if the client wants that."""
     if not wanted(request) or not request.path.startswith(OBJECTS):
         return response
     plain = response.content_type.partition(";")[0] == JSON

@@ -1,7 +1,7 @@
 """Runs one API server as a plain process: `python -m cluster.apiserver.process CONFIG.json`.
 
-For faults, benchmarks and debugging; in a cluster a host of `actors` runs `ApiServer`. Prints
-"serving ADDRESS" once it listens. SIGTERM and SIGINT end it in order.
+This is for fault tests, benchmarks and debugging. In a cluster, an actor runs `ApiServer`. The
+process prints "serving ADDRESS" once it listens, and shuts down gracefully on SIGTERM or SIGINT.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""HTTPS requests to what an administrator has configured: issuers, webhooks by kubeconfig."""
+"""HTTPS requests to endpoints that an administrator has configured: issuers and webhooks."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ MAX_BYTES = 4 << 20
 
 
 class RemoteError(Exception):
-    """There is no usable answer; the message says why."""
+    """The request produced no usable response. The message gives the reason."""
 
 
 async def get_json(seams: Seams, url: str, authority: str = "") -> dict[str, Any]:
-    """The JSON object at an https URL; `authority`: PEM, or "" for the machine's own.
+    """Fetch a JSON object from an https URL. Raises RemoteError.
 
-    Raises RemoteError.
+    `authority` is a CA certificate in PEM, or "" for the host's trusted CAs.
     """
     parts = urlsplit(url)
     if parts.scheme != "https":
@@ -54,16 +54,16 @@ class KubeconfigWebhook:
         self._transport = Transport((f"https://{parts.netloc}",), seams, config.tls())
 
     async def post(self, obj: Mapping[str, Any]) -> dict[str, Any]:
-        """The object that comes back. Raises RemoteError."""
+        """Post an object and return the response object. Raises RemoteError."""
         headers = {"Content-Type": "application/json", **self._headers}
         body = json_codec.encode(dict(obj))
         try:
             return await self._ask(headers, body)
-        except RemoteError:  # a kept connection may have ended; a question may be asked twice
+        except RemoteError:  # the idle connection may be closed; queries are safe to retry
             return await self._ask(headers, body)
 
     async def tell(self, obj: Mapping[str, Any]) -> None:
-        """Post an object, whatever comes back. Raises RemoteError."""
+        """Post an object and ignore the response body. Raises RemoteError."""
         headers = {"Content-Type": "application/json", **self._headers}
         request = Request("POST", self._target, headers, json_codec.encode(dict(obj)))
         try:

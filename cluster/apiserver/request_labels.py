@@ -1,4 +1,4 @@
-"""What metrics tell of a request, in kube-apiserver's words (pure)."""
+"""Derives kube-apiserver's metric labels from a request (pure)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ APPLY = "application/apply-patch+yaml"
 
 
 class Labels(NamedTuple):
-    """Without names of objects, so that the number of series is bounded."""
+    """Metric labels. Object names are omitted so that the number of series is bounded."""
 
     verb: str
     dry_run: str = ""
@@ -24,11 +24,11 @@ class Labels(NamedTuple):
     resource: str = ""
     subresource: str = ""
     scope: str = ""
-    """resource, namespace or cluster: what the request is about."""
+    """The request's scope: resource, namespace or cluster."""
 
 
 def of(request: Request, target: Target | None) -> Labels:
-    """`target`: None unless it is a resource that there is."""
+    """Return the labels. `target` is None unless the request is for a served resource."""
     if target is None:
         method = "GET" if request.method == "HEAD" else request.method
         return Labels(method if method in METHODS else "other")

@@ -27,7 +27,7 @@ PARTIAL_LIST = "PartialObjectMetadataList"
 
 
 class ResponseEncoder:
-    """Of one request. `include` is the includeObject parameter of tables."""
+    """Encodes the responses of one request. `include` is the includeObject parameter of tables."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class ResponseEncoder:
         return self._bytes(200, b"".join((head, *rest)))
 
     def _without_kind(self, items: Sequence[bytes]) -> list[bytes]:
-        """Items of built-in kinds do not repeat what the list is of. The first brace goes too."""
+        """Strip each item's opening brace and, for built-in kinds, its kind and apiVersion."""
         kind, version = self.resource.kind, self.resource.api_version
         head = b'{"kind":"%b","apiVersion":"%b",' % (kind.encode(), version.encode())
         if resources.for_kind(version, kind) is None:
@@ -170,26 +170,26 @@ class ResponseEncoder:
 
     @property
     def form(self) -> Hashable:
-        """Watchers of equal forms share their frames."""
+        """The key under which watchers share frames."""
         wanted = self.wanted
         first = wanted.shape == TABLE and not self._columns_sent
         return wanted.shape, wanted.version, wanted.encoding, self._include, first
 
     def frame(self, type_: str, data: bytes) -> bytes:
-        """One event as a chunk. Only a table's first event describes the columns."""
+        """Encode one event as a chunk. Only a table's first event describes the columns."""
         if not self.wanted.shape and self.wanted.encoding != PROTOBUF:
             return chunk(b'{"type":"%b","object":%b}\n' % (type_.encode(), data))
         return self._event(type_, self._shown(json_codec.decode(data)))
 
     def error(self, error: status.ApiError) -> bytes:
-        """An ERROR event, as a chunk: the last of its watch."""
+        """Encode the ERROR event that ends a watch."""
         return self._event("ERROR", error.status)
 
     def _event(self, type_: str, obj: dict[str, Any]) -> bytes:
         return encodings.event(type_, obj, self.wanted.encoding)
 
     def sent(self) -> None:
-        """The first event is out."""
+        """Record that the first event has been sent."""
         self._columns_sent = True
 
     def _shown(self, obj: dict[str, Any]) -> dict[str, Any]:
@@ -207,7 +207,7 @@ class ResponseEncoder:
         )
 
     def bookmark(self, revision: int, initial_end: bool = False) -> bytes:
-        """A BOOKMARK event, as a chunk; it carries a revision and nothing else."""
+        """Encode a BOOKMARK event, which contains only a revision."""
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
         if initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}

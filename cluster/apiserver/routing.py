@@ -1,4 +1,4 @@
-"""What a request asks for, read from its method and path alone (pure)."""
+"""Derives the verb and resource of a request from its method and path (pure)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH"
 
 
 class Target(NamedTuple):
-    """The parts of a resource path. `verb` is upstream's: get list watch create ... ."""
+    """The parts of a resource path. `verb` is a Kubernetes verb such as get, list or watch."""
 
     verb: str
     group: str
@@ -28,7 +28,7 @@ class Target(NamedTuple):
 
     @property
     def resource_key(self) -> str:
-        """What `resources.find` takes: "v1/pods", "apps/v1/deployments"."""
+        """The key for `resources.find`, such as `v1/pods` or `apps/v1/deployments`."""
         return _key(self.group, self.version, self.plural)
 
 
@@ -38,10 +38,10 @@ def _key(group: str, version: str, plural: str) -> str:
 
 
 def parse(method: str, path: str, flag: Callable[[str], bool]) -> Target | None:
-    """The target of a resource request; None for every other path.
+    """Return the target of a resource request, or None for any other path.
 
-    `flag` reads a boolean query parameter: `watch=true` turns a list into a watch. The grammar
-    is that of upstream's RequestInfoFactory, without the proxy prefixes of old.
+    `flag` reads a boolean query parameter, because `watch=true` turns a list into a watch. The
+    grammar is that of upstream's RequestInfoFactory, without the legacy proxy prefixes.
     """
     parts = path.split("/")[1:]
     if parts and parts[-1] == "":
@@ -62,12 +62,12 @@ _PROXIED = re.compile(r"/api/v1/(namespaces/[^/]+/(pods|services)|nodes)/[^/]+/p
 
 
 def is_proxied(path: str) -> bool:
-    """Whether a request is for what is behind a pod, a Service or a node."""
+    """Return whether the path is the proxy subresource of a pod, Service or node."""
     return _PROXIED.match(path) is not None
 
 
 def _own(rest: list[str]) -> list[str]:
-    """The parts that are ours: what is below `proxy` means something elsewhere only."""
+    """Drop the path segments after `proxy`, which only the backend interprets."""
     start = 4 if rest[0] == "namespaces" else 2
     return rest[:start] if rest[start : start + 1] == ["proxy"] else rest
 

@@ -1,4 +1,4 @@
-"""Puts authentication and authorisation together from a server's settings."""
+"""Builds authentication and authorization from a server's settings."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Security:
-    """What a server needs to know who asks and what they may do."""
+    """The server's authenticators and authorizers."""
 
     authenticator: AuthenticatorChain
     certificates: CertificateAuthenticator
@@ -76,7 +76,7 @@ class Security:
 def compose(
     seams: Seams, settings: ApiServerSettings, served: Mapping[str, ServedResource], feed: Feed
 ) -> Security:
-    """`kept` holds the built-in resources. Raises OSError and ValueError for bad settings."""
+    """Build the components. Raises OSError or ValueError for invalid settings."""
     lookup = Lookup(served)
     issuer = _issuer(seams, settings.service_account or {})
     configured = Configured(seams, settings, issuer.url)
@@ -114,13 +114,13 @@ def compose(
 
 
 FIRST = (AlwaysAllowedPaths(), Superusers())
-"""Before all others, whatever is configured."""
+"""These authorizers always run first, regardless of the configuration."""
 
 
 def _authorizers(
     seams: Seams, settings: ApiServerSettings, own: Own, chain: AuthorizerChain
 ) -> list[FollowedFile]:
-    """Fills the chain, as settings or a file say; the file, if there is one."""
+    """Fill the chain from the settings or a configuration file. Return the file to reload."""
     path, webhook = settings.authorization_config, settings.authorization_webhook
     if not path:
         more = {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
@@ -185,7 +185,7 @@ def _signer(seams: Seams, config: Mapping[str, Any]) -> Signer:
 
         return ExternalSigner(str(config["signing_endpoint"]), seams)
     if not config.get("key"):
-        log.warning("no key for service accounts' tokens: they end with this process")
+        log.warning("no service account key is set; tokens are invalid after a restart")
         return OwnKeys(jwt.new_signing_key(), config.get("keys") or ())
     with open(config["key"], "rb") as file:
         return OwnKeys(file.read(), config.get("keys") or ())

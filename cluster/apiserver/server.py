@@ -1,4 +1,4 @@
-"""The component: puts the parts of an API server together, starts and stops them."""
+"""The API server component, which assembles, starts and stops the server's parts."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ PROBE_S = 1.0
 PROBE_TIMEOUT_S = 3.0
 LEAVE_TIMEOUT_S = 2.0
 ENDPOINT_S = 0.05
-"""How often a server that starts looks whether it is ready."""
+"""Interval at which a starting server checks its own readiness."""
 
 
 class ApiServer:
@@ -121,7 +121,7 @@ class ApiServer:
         self._webhooks: list[WebhookClient] = []
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Listen at once; /readyz tells when the store and the caches are there."""
+        """Start listening immediately. /readyz succeeds once the store and caches are available."""
         settings = self._settings = component_settings.read(ApiServerSettings, config)
         for warning in feature_gates.check(settings.feature_gates or {}, whole_cluster=False):
             log.warning("%s", warning)
@@ -162,7 +162,7 @@ class ApiServer:
         self._tasks.keep("compaction", compact)
 
     async def _listen_for_pods(self, tls: ssl.SSLContext) -> None:
-        """The machine answers at that address once a node runs there."""
+        """Listen on the address for pods. It exists only after a node has started on this host."""
         assert self._listener is not None
         while True:
             try:
@@ -173,7 +173,7 @@ class ApiServer:
                     raise
 
     async def _join_endpoint(self, tls: ssl.SSLContext) -> None:
-        """The other servers there can answer already."""
+        """Listen on the shared endpoint once ready. Until then, the other servers handle it."""
         while self._problems():
             await self._seams.clock.sleep(ENDPOINT_S)
         assert self._listener is not None
@@ -315,13 +315,13 @@ class ApiServer:
         return Tracer(self._seams, exporter.record, wanted.per_million)
 
     def _service_cidrs(self) -> list[dict[str, Any]]:
-        """The networks that Services get their addresses from, as the cache knows them."""
+        """Return the cached ServiceCIDRs."""
         served = self._served["networking.k8s.io/v1/servicecidrs"]
         entries = served.registry.cache.entries(keys.prefix(served.resource))
         return [entry.decode() for entry in entries]
 
     def _compose_definitions(self, store: Store, env: Environment) -> None:
-        """Custom resources: followed, served, and their definitions' status kept."""
+        """Set up the watching, serving and status updates of CustomResourceDefinitions."""
         assert self._feed is not None
         served = self._served[definition.KEY]
         webhooks = self._webhook_client(WebhookIdentities({}))
@@ -335,7 +335,7 @@ class ApiServer:
         return client
 
     async def _service_address(self, namespace: str, name: str) -> str:
-        """The cluster IP that a webhook's Service has."""
+        """Return the cluster IP of a webhook's Service."""
         try:
             service = json_codec.decode(
                 await self._served["v1/services"].registry.get(namespace, name)
@@ -351,7 +351,7 @@ class ApiServer:
         return str(address)
 
     def _lease(self, name: str) -> dict[str, Any] | None:
-        """One of kube-system, as far as it is known here."""
+        """Return a Lease in kube-system from the cache."""
         registry = self._served["coordination.k8s.io/v1/leases"].registry
         entry = registry.cache.get(registry.key("kube-system", name))
         return None if entry is None else entry.decode()
@@ -368,7 +368,7 @@ class ApiServer:
     async def _find(
         self, served: ServedResource, namespace: str, name: str
     ) -> dict[str, Any] | None:
-        """From the cache; what it does not know is asked of the store."""
+        """Return an object from the cache, or from the store if it is not cached."""
         registry = served.registry
         entry = registry.cache.get(registry.key(namespace, name))
         if entry is not None:
@@ -383,7 +383,7 @@ class ApiServer:
     # -- in the background -------------------------------------------------------------------
 
     async def _probe(self) -> None:
-        """Ask the store who it is every second: /readyz must not wait for it."""
+        """Probe the store every second, so that /readyz never has to wait for it."""
         assert self._feed is not None
         while True:
             try:
@@ -397,7 +397,7 @@ class ApiServer:
             await self._seams.clock.sleep(PROBE_S)
 
     async def _maintain(self) -> None:
-        """Bootstrap once, then keep this server among the endpoints. Goes on after outages."""
+        """Bootstrap once, then keep this server in the endpoints. Retries after outages."""
         assert self._membership is not None
         assert self._listener is not None
         assert self._feed is not None
@@ -499,7 +499,7 @@ class ApiServer:
         return Health(not problems, "; ".join(problems), facts)
 
     async def stop(self) -> None:
-        """Leave the endpoints, end watches cleanly, finish requests, let go of the address."""
+        """Leave the endpoints, end watches cleanly, finish requests and release the address."""
         self._leaving = True
         await self._tasks.stop()
         if self._membership is not None:
@@ -508,7 +508,7 @@ class ApiServer:
                     await self._membership.leave()
         if self._listener is not None:
             delay_s = self._settings.shutdown_delay_s
-            await self._seams.clock.sleep(delay_s)  # who balances the load sees it go
+            await self._seams.clock.sleep(delay_s)  # lets load balancers notice
             self._draining.set()
             await self._listener.stop()
         if getattr(self, "_definitions", None) is not None:
@@ -537,13 +537,13 @@ def _well() -> str:
 def _followed_certificate(
     tls: ssl.SSLContext, settings: ApiServerSettings, seams: Seams
 ) -> FollowedFile:
-    """New connections are served with a new certificate as soon as its files are there."""
+    """Reload the serving certificate for new connections when its files change."""
     cert, key = settings.tls["cert"], settings.tls["key"]
 
     async def use(text: bytes) -> None:
-        try:  # elsewhere first: a context is of no use after a key that does not fit
+        try:  # try a scratch context first, because a mismatched key breaks the context
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(cert, key)
-        except ssl.SSLError as error:  # one of the two files is not there yet
+        except ssl.SSLError as error:  # only one of the two files was replaced so far
             raise ValueError(str(error)) from error
         tls.load_cert_chain(cert, key)
 
@@ -551,7 +551,7 @@ def _followed_certificate(
 
 
 def version() -> dict[str, str]:
-    """What `/version` says; kubectl compares major and minor with its own."""
+    """Return the body of `/version`. kubectl compares major and minor with its own."""
     return {
         "major": MAJOR,
         "minor": MINOR,

@@ -17,67 +17,68 @@ Section = Mapping[str, Any]
 @dataclass(frozen=True, kw_only=True)
 class ApiServerSettings:
     name: str
-    """Of this server."""
+    """Name of this server."""
     address: str
-    """`host:port` to listen at."""
+    """`host:port` to listen on."""
     advertise_address: str = ""
-    """The host that others reach it at, if it is not that of `address`."""
+    """The host at which others reach the server, if it differs from that of `address`."""
     address_for_pods: str = ""
-    """A host to listen at, too, as soon as a node has made the machine answer there."""
+    """An additional host to listen on, as soon as a node has created that address."""
     control_plane_endpoint: str = ""
-    """`host:port` that API servers of one machine share: each listens there once it is ready, and
-    the kernel divides the connections."""
+    """`host:port` that the API servers of one host share. Each listens on it once it is ready, and
+    the kernel distributes the connections.
+    """
     tls: Section
-    """Its certificate: the files `ca`, `cert`, `key`."""
+    """The serving certificate: the files `ca`, `cert`, `key`."""
     kubelet_tls: Section | None = None
-    """Its certificate towards kubelets."""
+    """The client certificate for kubelets."""
     proxy_client: Section | None = None
-    """Its certificate as a front proxy of aggregated APIs: `cert`, `key`."""
+    """The front proxy certificate for aggregated APIs: `cert`, `key`."""
     store: Sequence[str] = ()
     """Addresses of the store's members."""
     store_tls: Section | None = None
-    """Its certificate towards them."""
+    """The client certificate for the store."""
     service_cidr: str
-    """The network that Services get addresses from until there are ServiceCIDRs, or one of each IP
-    family."""
+    """The range for Service addresses until ServiceCIDRs exist, or one range per IP family."""
     name_servers: Sequence[str] = ()
-    """Where pods find the cluster's DNS, for the Service `kube-dns`."""
+    """Addresses of the cluster DNS, for the Service `kube-dns`."""
     cluster_info: str = ""
     """URL of the API to publish for nodes that join."""
     service_account: Section | None = None
-    """Of accounts' tokens: `issuer`, `key`, `keys`, `audiences`, `extend_expiration` (if true,
-    those of pods are good for a year, for programs that read theirs once); or, in place of the
-    keys, `signing_endpoint`: the socket of a program that signs them."""
+    """Service account tokens: `issuer`, `key`, `keys`, `audiences` and `extend_expiration` (if
+    true, pod tokens are valid for a year, for programs that read them only once). Instead of keys,
+    `signing_endpoint` can name the socket of an external signer.
+    """
     token_file: str = ""
-    """As upstream's flag `token-auth-file`."""
+    """Like upstream's `--token-auth-file`."""
     token_webhook: Section | None = None
-    """Who knows bearer tokens: `kubeconfig`, `ttl_s`."""
+    """A webhook that authenticates bearer tokens: `kubeconfig`, `ttl_s`."""
     request_header: Section | None = None
-    """Front proxies before this server: `ca`, `allowed_names`, `username_headers` and so on."""
+    """Authenticating front proxies: `ca`, `allowed_names`, `username_headers` and so on."""
     oidc: Sequence[Section] = ()
-    """Issuers of tokens, each with the names of upstream's `oidc-*` flags."""
+    """Token issuers. Each is configured with the names of upstream's `--oidc-*` flags."""
     anonymous: bool | None = None
-    """Whether requests without a user get an answer; they do unless it is false."""
+    """Whether anonymous requests are allowed. They are unless this is false."""
     authentication_config: str = ""
-    """File of an AuthenticationConfiguration, instead of the two above."""
+    """Path of an AuthenticationConfiguration, which replaces `oidc` and `anonymous`."""
     authorization_modes: Sequence[str] = ()
     """As upstream's `authorization-mode`, without ABAC. By default Node, RBAC and the webhook."""
     authorization_webhook: Section | None = None
-    """Who is asked after RBAC: `kubeconfig`, `timeout_s`, `allowed_ttl_s`, `other_ttl_s`."""
+    """A webhook that runs after RBAC: `kubeconfig`, `timeout_s`, `allowed_ttl_s`, `other_ttl_s`."""
     authorization_config: str = ""
-    """File of an AuthorizationConfiguration, instead of the webhook."""
+    """Path of an AuthorizationConfiguration, which replaces `authorization_webhook`."""
     encryption: str = ""
-    """File of an EncryptionConfiguration."""
+    """Path of an EncryptionConfiguration."""
     audit: Section | None = None
     """`policy`, `log`, `max_size_bytes`, `max_backups`, `webhook: {kubeconfig, mode}`."""
     tracing_config: str = ""
-    """File of a TracingConfiguration: spans of requests are sent to its collector."""
+    """Path of a TracingConfiguration. Request spans are sent to its collector."""
     enable_admission_plugins: Sequence[str] = ()
-    """As upstream's flag."""
+    """Like upstream's flag of the same name."""
     disable_admission_plugins: Sequence[str] = ()
-    """As upstream's flag."""
+    """Like upstream's flag of the same name."""
     admission_control_config_file: str = ""
-    """As upstream's flag."""
+    """Like upstream's flag of the same name."""
     runtime_config: Sequence[str] = ()
     """Beta versions to serve, such as `admissionregistration.k8s.io/v1beta1`."""
     feature_gates: Mapping[str, bool] | None = None
@@ -85,12 +86,12 @@ class ApiServerSettings:
     max_requests_inflight: Annotated[int, POSITIVE] = SEATS
     """The seats that priority levels share."""
     default_toleration_s: int = 300
-    """How long pods tolerate a node that is not ready, unless they say so themselves."""
+    """How long pods tolerate a node that is not ready, unless they set their own toleration."""
     event_ttl_s: Annotated[int, POSITIVE] = 3600
     """How long events are kept."""
     compaction_interval_s: Annotated[float, POSITIVE] = compactor.INTERVAL_S
-    """How often the store forgets old revisions."""
+    """Interval at which old revisions are compacted."""
     config_reload_s: Annotated[float, POSITIVE] = followed_file.INTERVAL_S
-    """How often files are read anew."""
+    """Interval at which configuration files are reloaded."""
     shutdown_delay_s: float = 0.0
-    """How long it goes on serving after it has left the endpoints."""
+    """How long the server keeps serving after it has left the endpoints."""

@@ -1,7 +1,7 @@
-"""Which certificates of webhooks are believed: OpenSSL says it, with one exception.
+"""Accepts one kind of valid webhook certificate that OpenSSL rejects.
 
-Some libraries (knative's) give a webhook's certificate the name of the authority that signed it.
-OpenSSL takes it for one that signed itself; Go looks at the signature, and so does this.
+Some libraries, such as Knative's, give a webhook's certificate the same name as its CA. OpenSSL
+treats it as self-signed. Go checks the signature, and so does this module.
 """
 
 from __future__ import annotations
@@ -25,8 +25,7 @@ SELF_SIGNED = 18
 
 
 async def vouched_for(seams: Seams, endpoint: Endpoint, error: ssl.SSLCertVerificationError) -> str:
-    """The certificate (PEM) at an endpoint that was refused with this error, if one of the
-    endpoint's authorities signed it after all. Raises the error otherwise."""
+    """Return the endpoint's certificate (PEM) if one of its CAs did sign it. Else raise `error`."""
     if error.verify_code != SELF_SIGNED or not endpoint.ca_pem:
         raise error
     shown = await _shown(seams, endpoint)
@@ -36,7 +35,7 @@ async def vouched_for(seams: Seams, endpoint: Endpoint, error: ssl.SSLCertVerifi
 
 
 async def _shown(seams: Seams, endpoint: Endpoint) -> bytes:
-    """What the server shows, believed or not; nothing is sent to it."""
+    """Fetch the server's certificate without verifying it. No request is sent."""
     context = public_context(endpoint.ca_pem)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
@@ -51,7 +50,7 @@ async def _shown(seams: Seams, endpoint: Endpoint) -> bytes:
 
 
 def signed_by_one_of(certificate: bytes, authorities: str, now_s: float) -> bool:
-    """Whether one of these authorities (PEM), valid now, has signed the certificate (DER)."""
+    """Return whether a currently valid CA among `authorities` (PEM) signed the DER certificate."""
     leaf = x509.load_der_x509_certificate(certificate)
     now = datetime.fromtimestamp(now_s, UTC)
     return any(

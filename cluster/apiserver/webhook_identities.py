@@ -1,8 +1,7 @@
-"""Who this server is to webhooks: the users of a kubeconfig, by where a webhook listens.
+"""Selects the credentials for a webhook from the users of a kubeconfig file.
 
-As upstream's WebhookAdmissionConfiguration: a user of the file is named after a server
-(`NAME.NAMESPACE.svc` or a host, with `:PORT` if it is not 443), after all below a domain
-(`*.NAMESPACE.svc`), or is called `*`.
+As in upstream's WebhookAdmissionConfiguration, a user is named after a server (`NAME.NAMESPACE.svc`
+or a host, with `:PORT` unless it is 443), a domain (`*.NAMESPACE.svc`) or `*`.
 """
 
 from __future__ import annotations
@@ -17,21 +16,21 @@ HTTPS_PORT = 443
 
 
 class WebhookIdentities:
-    """Nobody, without a file."""
+    """The credentials for webhooks. There are none if no file is configured."""
 
     def __init__(self, config: Mapping[str, Any]) -> None:
-        """`config`: a WebhookAdmissionConfiguration. Raises OSError or ValueError for its file."""
+        """`config` is a WebhookAdmissionConfiguration. A bad file raises OSError or ValueError."""
         path = config.get("kubeConfigFile")
         self._users: Mapping[str, ClientConfig] = users_of(str(path)) if path else {}
 
     def present(self, server: str, port: int, context: ssl.SSLContext) -> None:
-        """Have a new connection show our certificate, if there is one for this server."""
+        """Load the client certificate for this server into `context`, if there is one."""
         user = self._of(server, port)
         if user is not None:
             user.load_certificate(context)
 
     def header(self, server: str, port: int) -> str:
-        """The Authorization line of a request, or ""."""
+        """Return the Authorization header line for this server, or an empty string."""
         user = self._of(server, port)
         return f"Authorization: Bearer {user.token}\r\n" if user and user.token else ""
 
@@ -43,7 +42,7 @@ class WebhookIdentities:
 
 
 def _names(server: str, port: int) -> Iterator[str]:
-    """From the most special to `*`."""
+    """Yield the user names to try, from the most specific to `*`."""
     end = "" if port == HTTPS_PORT else f":{port}"
     yield f"{server}{end}"
     rest = server

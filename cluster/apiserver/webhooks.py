@@ -1,4 +1,4 @@
-"""Calls of webhooks: one HTTPS POST of JSON, to a URL or to a Service of the cluster."""
+"""Calls webhooks: one HTTPS POST of JSON to a URL or a Service."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ from cluster.machinery.errors import BadRequest
 
 MAX_ANSWER_BYTES = 16 << 20
 MAX_CALLS, MAX_IDLE, MAX_ENDPOINTS = 100, 10, 1000
-"""Calls at once and idle connections, an endpoint; endpoints that are remembered."""
+"""Concurrent calls and idle connections per endpoint, and the number of cached endpoints."""
 HTTPS_PORT = 443
 ResolveService = Callable[[str, str], Awaitable[str]]
-"""From (namespace, name) to the cluster IP. Raises WebhookError."""
+"""Resolves (namespace, name) to a cluster IP. Raises WebhookError."""
 
 
 class WebhookError(Exception):
-    """There is no usable answer; the message is for the user."""
+    """The call produced no usable response. The message is shown to the user."""
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Where a webhook listens, and the name that its certificate must bear."""
+    """A webhook's address, and the name that its certificate must contain."""
 
     host: str
     port: int
@@ -50,7 +50,7 @@ class Endpoint:
 
 
 class WebhookClient:
-    """Keeps a few idle connections an endpoint, and bounds how many calls go to it at once."""
+    """Keeps a few idle connections per endpoint, and limits concurrent calls to each."""
 
     def __init__(
         self, seams: Seams, resolve: ResolveService, identities: WebhookIdentities
@@ -59,12 +59,12 @@ class WebhookClient:
         self._idle: dict[Endpoint, list[Connection]] = {}
         self._slots: dict[Endpoint, asyncio.Semaphore] = {}
         self._vouched: dict[Endpoint, str] = {}
-        """Certificates that are believed beside the endpoint's authorities."""
+        """Server certificates that are trusted in addition to the endpoint's CAs."""
 
     async def call(
         self, config: Mapping[str, Any], body: Mapping[str, Any], timeout_s: float
     ) -> dict[str, Any]:
-        """The decoded answer. `config`: a WebhookClientConfig. Raises WebhookError."""
+        """Return the decoded response. `config` is a WebhookClientConfig. Raises WebhookError."""
         endpoint = await self._endpoint(config)
         try:
             async with timeout(self._seams.clock, timeout_s), self._slot(endpoint):
@@ -84,7 +84,7 @@ class WebhookClient:
         self._idle.clear()
 
     def _slot(self, endpoint: Endpoint) -> asyncio.Semaphore:
-        """Endpoints that have not been called for long are forgotten as new ones come."""
+        """Return the endpoint's semaphore, and evict the least recently used endpoint if needed."""
         slot = self._slots.pop(endpoint, None) or asyncio.Semaphore(MAX_CALLS)
         self._slots[endpoint] = slot
         if len(self._slots) > MAX_ENDPOINTS:
@@ -96,7 +96,7 @@ class WebhookClient:
         return slot
 
     def _take(self, endpoint: Endpoint) -> Connection | None:
-        """An idle connection that is still open."""
+        """Return an idle connection that is still open."""
         idle = self._idle.get(endpoint) or []
         while idle:
             connection = idle.pop()
@@ -213,5 +213,5 @@ def _why(error: Exception, endpoint: Endpoint) -> str:
 
 
 def _with_limit(path: str, limit: str) -> str:
-    """The webhook is told how long it is waited for."""
+    """Add the `timeout` query parameter, which gives the webhook its deadline."""
     return f"{path}{'&' if '?' in path else '?'}timeout={limit}"

@@ -1,4 +1,4 @@
-"""Addresses that load balancers may have, of either IP family. Pure."""
+"""Address pools for load balancers, of either IP family (pure)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Network = IPv4Network | IPv6Network
 
 
 def networks(text: str) -> list[Network]:
-    """Of `10.0.0.0/24`, `10.0.0.7` or `10.0.0.7-10.0.0.20`, or several with commas between.
+    """Parse a comma-separated list of `10.0.0.0/24`, `10.0.0.7` or `10.0.0.7-10.0.0.20`.
 
     Raises ValueError for anything else.
     """
@@ -38,7 +38,7 @@ def _parse(text: str) -> Iterator[Network]:
 
 
 class Pool:
-    """As `networks` reads it."""
+    """A pool in the syntax of `networks`."""
 
     def __init__(self, text: str) -> None:
         self.text, self._networks = text, networks(text)
@@ -47,14 +47,14 @@ class Pool:
         return any(ip_address(address) in network for network in self._networks)
 
     def has(self, family: str) -> bool:
-        """Whether there are addresses of this IP family in it."""
+        """Return whether the pool contains addresses of this IP family."""
         return any(self._of(family))
 
     def _of(self, family: str) -> Iterator[Network]:
         return (each for each in self._networks if ip_families.of(str(each)) == family)
 
     def choose(self, family: str, taken: Collection[str], wanted: str = "") -> str:
-        """The first that is free, or the one that is `wanted`. Raises LookupError."""
+        """Return `wanted`, or else the first free address. Raises LookupError."""
         if wanted and (wanted not in self or wanted in taken):
             problem = "is taken" if wanted in self else f"is not in the pool {self.text}"
             raise LookupError(f"spec.loadBalancerIP: {wanted} {problem}")

@@ -1,4 +1,4 @@
-"""Addresses and networks as the API writes them, which Python reads more freely (zones, masks)."""
+"""Parses IP addresses and networks strictly. Python also accepts zones and netmasks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ZEROS = re.compile(r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])")
 
 
 def parse(text: str) -> Address | None:
-    """None if it is no address."""
+    """Return None if the text is not an address."""
     try:
         return None if "%" in text else ipaddress.ip_address(text)
     except ValueError:
@@ -20,7 +20,7 @@ def parse(text: str) -> Address | None:
 
 
 def parse_network(text: str) -> tuple[Address, Network] | None:
-    """The address that it names, and the network around that."""
+    """Return the address in a CIDR and its network, or None if the CIDR is invalid."""
     before, _, bits = text.partition("/")
     address = parse(before)
     if address is None or re.fullmatch("0|[1-9][0-9]{0,2}", bits) is None:
@@ -32,19 +32,17 @@ def parse_network(text: str) -> tuple[Address, Network] | None:
 
 
 def without_zeros(text: str) -> str:
-    """Without zeros in front of numbers: old fields had them, and some programs read them as
-    octal.
-    """
+    """Strip leading zeros. Legacy fields allow them, but some programs read them as octal."""
     return _ZEROS.sub("", text)
 
 
 def is_mapped(address: Address) -> bool:
-    """An IPv4 address in an IPv6 one: programs take it for either."""
+    """Return whether this is an IPv4-mapped IPv6 address, whose family is ambiguous."""
     return address.version == 6 and address.ipv4_mapped is not None
 
 
 def is_link_multicast(address: Address) -> bool:
-    """Of all on one link."""
+    """Return whether this is a link-local multicast address."""
     packed = address.packed
     if address.version == 4:
         return packed[:3] == b"\xe0\x00\x00"

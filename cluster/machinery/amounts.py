@@ -1,7 +1,7 @@
-"""Normalises quantities and byte values anywhere in an object.
+"""Normalizes quantities and byte values anywhere in an object.
 
-Go's decoder writes each anew, whatever a client sent: `0.5` is "500m", and wrapped base64 one line.
-"1Gi" and "1073741824" both stay as they are, and are the same amount nevertheless.
+Go re-encodes both: `0.5` becomes "500m", and wrapped base64 becomes one line. "1Gi" and
+"1073741824" both stay as they are, although they are equal.
 """
 
 from __future__ import annotations
@@ -19,8 +19,10 @@ BYTES = "string:byte"
 
 @dataclass(slots=True)
 class _Struct:
-    """The fields of a type that are of one scalar type, those that are lists or maps of it, and
-    those with structs that have some, each with "", "[]" or "{}". Most types have none.
+    """The fields of a struct that contain a given scalar type. Most structs have none.
+
+    `single` are scalars and `many` are lists or maps of scalars. `below` are nested structs, each
+    with its container: "", "[]" or "{}".
     """
 
     single: tuple[str, ...] = ()
@@ -62,12 +64,12 @@ def _has(type_name: str, scalar: str) -> bool:
 
 
 def rewrite(obj: Object, type_name: str, by: Callable[[Any], Any] = quantity.canonical) -> None:
-    """Each quantity in place, for an object whose types have been checked."""
+    """Rewrite each quantity in place. The object's types must have been checked."""
     _rewrite(obj, _struct(type_name), by)
 
 
 def unwrap(obj: Object, type_name: str) -> None:
-    """Bytes in place, each as one line."""
+    """Remove the line breaks from byte values, in place."""
     _rewrite(obj, _struct(type_name, BYTES), lambda text: "".join(text.splitlines()))
 
 
@@ -97,7 +99,7 @@ def _rounded(amount: str | int | float) -> str | int | float:
 
 
 def respell(old: Object, new: Object, type_name: str) -> None:
-    """`old` in place: where `new` has the same amount, it is written as there."""
+    """Rewrite quantities in `old` with the spelling that `new` uses for an equal amount."""
     _respell(old, new, _struct(type_name))
 
 
@@ -121,17 +123,17 @@ def _take_over(old: Any, new: Any, keys: Iterable[Any]) -> None:
 
 
 def _pairs(before: Any, after: Any, container: str) -> Iterable[tuple[Object, Object]]:
-    """What stands in the same place of both."""
+    """Return the pairs of structs at the same index or key."""
     if not container:
         return [(before, after)]
     return [(before[key], after[key]) for key in _shared(before, after)]
 
 
 def _shared(before: Any, after: Any) -> Iterable[Any]:
-    """The places that both have, of two lists or of two maps."""
+    """Return the indexes or keys that two lists or maps have in common."""
     return [place for place in _places(before) if place in _places(after)]
 
 
 def _places(value: Any) -> Any:
-    """The indexes of a list, the keys of a map."""
+    """Return the indexes of a list or the keys of a map."""
     return range(len(value)) if isinstance(value, list) else value

@@ -1,4 +1,4 @@
-"""The devices that a ResourceClaim has. Pure."""
+"""The devices that are allocated to a ResourceClaim (pure)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from cluster.machinery.meta import Object
 
 
 def results(claim: Object) -> Sequence[Object]:
-    """Those that are allocated to it."""
+    """Return the claim's allocation results."""
     allocation = (claim.get("status") or {}).get("allocation") or {}
     return (allocation.get("devices") or {}).get("results") or ()
 
 
 def identity(device: Object) -> tuple[str, ...]:
-    """The same for a device's result and for what its driver tells of it."""
+    """Return a key that is equal for a device's allocation result and its status entry."""
     return tuple(device.get(part) or "" for part in ("driver", "pool", "device", "shareID"))

@@ -46,7 +46,7 @@ _EXPECTED = {
 
 _MARKS = {
     codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF32_LE: "utf-32",  # it begins as UTF-16's does
+    codecs.BOM_UTF32_LE: "utf-32",  # starts with the same bytes as UTF-16's
     codecs.BOM_UTF32_BE: "utf-32",
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
@@ -72,7 +72,7 @@ def text(data: bytes, path: str) -> str:
 
 
 def _encoding(data: bytes) -> str:
-    """By its mark; without one, the first character of these files is a plain one."""
+    """Detect the encoding from the byte order mark, or else from an ASCII first character."""
     marked = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "")
     if marked:
         return marked

@@ -1,7 +1,7 @@
-"""Cron schedules, as upstream's parser reads them (robfig/cron's standard form).
+"""Parses cron schedules like upstream (robfig/cron's standard format).
 
-Five fields (minute, hour, day of month, month, day of week) of lists, ranges, steps and names,
-or `@hourly` and its like, or `@every 1h30m`.
+A schedule has five fields (minute, hour, day of month, month, day of week) of lists, ranges, steps
+and names. It can also be a macro such as `@hourly`, or `@every 1h30m`.
 """
 
 from __future__ import annotations
@@ -32,8 +32,9 @@ _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The values of each field; `any_day`, `any_weekday`: a star, which leaves the day to the
-    other field. `every_s` is given instead of all that by `@every`.
+    """The allowed values of each field, or the interval `every_s` of an `@every` schedule.
+
+    `any_day` and `any_weekday` record a star, which lets the other of the two fields decide.
     """
 
     minutes: frozenset[int] = frozenset()
@@ -47,7 +48,7 @@ class Schedule:
 
 
 def parse(text: str) -> Schedule:
-    """ValueError, with a message for people, for what is no schedule."""
+    """Parse a schedule. Raises ValueError with a message for the user."""
     if text.startswith("@every "):
         return Schedule(every_s=_duration(text.removeprefix("@every ")))
     if text.startswith("@") and text not in MACROS:

@@ -1,7 +1,7 @@
-"""When a cron schedule runs: the instants whose local time matches it. Pure.
+"""Computes the run times of a cron schedule (pure).
 
-A local time that a change of clocks skips does not happen; one that it repeats happens twice, as
-with upstream's parser.
+As upstream, a local time that a clock change skips does not run, and one that it repeats runs
+twice.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def _runs(schedule: Schedule, day: date, zone: tzinfo) -> Iterator[float]:
 
 
 def _matches_day(schedule: Schedule, day: date) -> bool:
-    """Day of month or weekday; both where one of them is a star."""
+    """Match the day of month or the weekday. If either is a star, both must match."""
     if day.month not in schedule.months:
         return False
     in_month = day.day in schedule.days

@@ -1,7 +1,7 @@
-"""Features that a node declares in its status, and what pods and their changes need of them. Pure.
+"""Features that nodes declare in their status, and that pods and updates require (pure).
 
-A pod that needs a feature is scheduled to nodes that declare it, and a change that needs one is
-refused where the pod's node does not (upstream's nodedeclaredfeatures).
+A pod is scheduled only to nodes that declare the features it needs. An update is rejected if the
+pod's node lacks a feature that it needs. This is upstream's nodedeclaredfeatures.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ RESTARTED_PODS = "RestartAllContainersOnContainerExits"
 WEB_SOCKETS = "ExtendWebSocketsToKubelet"
 
 OWN = tuple(sorted((RESIZED_INIT_CONTAINERS, RESIZED_PODS, RESTARTED_PODS, WEB_SOCKETS)))
-"""What the nodes of this release declare."""
+"""The features that raykube's nodes declare."""
 
 
 def of_node(node: Object) -> frozenset[str]:
@@ -23,7 +23,7 @@ def of_node(node: Object) -> frozenset[str]:
 
 
 def needed_to_run(spec: Object) -> frozenset[str]:
-    """By a pod with this spec, to be on a node."""
+    """Return the features that a node needs to run a pod with this spec."""
     found = set()
     if spec.get("hostNetwork") and spec.get("hostUsers") is False:
         found.add(HOST_NETWORK_USERS)
@@ -35,7 +35,7 @@ def needed_to_run(spec: Object) -> frozenset[str]:
 
 
 def needed_to_change(new: Object, old: Object) -> frozenset[str]:
-    """By a pod whose spec changes on its node."""
+    """Return the features that a node needs to apply this change to a running pod."""
     found = set()
     if (new.get("resources") or {}) != (old.get("resources") or {}):
         found.add(RESIZED_PODS)

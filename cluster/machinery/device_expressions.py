@@ -1,4 +1,4 @@
-"""CEL expressions that choose devices: what they can refer to, and compiling them. Pure."""
+"""Compiles the CEL expressions that select devices (pure)."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from cluster.machinery.cel import CompileError, Environment, Program, types
 from cluster.machinery.cel.types import Type
 
 MAX_COST = 1_000_000.0
-"""Of one expression, for one device."""
+"""Cost limit per expression and device."""
 _MAX_NAMES = 32
-"""Attributes or capacities of a device."""
+"""Maximum number of attributes or capacities of a device."""
 
 
 def _by_name(of: Type) -> Type:
-    """By domain, then by name."""
+    """Return the type of a map by domain and then by name."""
     inner = types.map_of(Type("string", max_size=32), of, _MAX_NAMES)
     return types.map_of(Type("string", max_size=63), inner, _MAX_NAMES)
 
@@ -37,7 +37,7 @@ def compiled(expression: str) -> Program:
 
 
 def why_invalid(expression: str) -> str:
-    """Empty if it can be an answer to whether a device is wanted."""
+    """Return why an expression is not a valid device selector, or an empty string."""
     try:
         found = compiled(expression).result_type
     except CompileError as error:

@@ -16,7 +16,7 @@ _APART = {"kind", "apiVersion", "metadata", "status"}
 
 
 def settle(obj: Object) -> None:
-    """In place: an object that was stored earlier, as it would be stored today."""
+    """Normalize a previously stored object in place, as it would be stored today."""
     type_name = schema.type_for(obj["apiVersion"], obj["kind"])
     if type_name is not None:
         omitempty.drop(obj, type_name)
@@ -25,9 +25,9 @@ def settle(obj: Object) -> None:
 
 
 def align(old: Object, new: Object) -> None:
-    """`old` in place, as it would be stored today, with its amounts written as in `new`.
+    """Normalize `old` in place, and spell its quantities as `new` does.
 
-    What then differs is what somebody changes.
+    Any remaining difference is a real change.
     """
     if all(old.get(name) == new.get(name) for name in (old.keys() | new.keys()) - _APART):
         return
@@ -38,7 +38,7 @@ def align(old: Object, new: Object) -> None:
 
 
 def normal_template(template: Object) -> Object:
-    """A copy of a pod template that is equal for all that ask for the same pods."""
+    """Return a normalized copy of a pod template. Equivalent templates give equal copies."""
     normal: Object = copied(template)
     omitempty.drop(normal, _TEMPLATE)
     pods.apply_template(normal)

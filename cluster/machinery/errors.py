@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class MachineryError(Exception):
-    """Base of what this package raises for input it cannot work with."""
+    """Base class of this package's errors for invalid input."""
 
 
 class BadRequest(MachineryError):
@@ -20,4 +20,4 @@ class PatchError(MachineryError):
 
 
 class PatchTestFailed(PatchError):
-    """A `test` operation of a JSON patch did not hold."""
+    """A `test` operation of a JSON patch failed."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 OF_CLASS = "deviceclass.resource.kubernetes.io/"
-"""Before the name of a DeviceClass: what its devices count as without saying so."""
+"""Prefix of the implicit extended resource name of a DeviceClass."""
 CLAIM = "resource.kubernetes.io/extended-resource-claim"
 """Annotation of a claim that the scheduler made for a pod which asks for extended resources."""
 
@@ -14,5 +14,5 @@ def is_extended(resource: str) -> bool:
 
 
 def may_be_devices(resource: str) -> bool:
-    """Whether a DeviceClass can stand for it."""
+    """Return whether a DeviceClass can provide this resource."""
     return is_extended(resource) or resource.startswith(OF_CLASS)

@@ -1,4 +1,4 @@
-"""The header by which a leader's writes name its term, so that servers refuse late ones."""
+"""The header in which a leader's writes name its term, so that servers can reject stale ones."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 HEADER = "Raykube-Fence"
-"""Of requests: `NAMESPACE/NAME/TRANSITIONS/HOLDER` of a Lease; the holder is quoted as in URLs."""
+"""The value is `NAMESPACE/NAME/TRANSITIONS/HOLDER` of a Lease, with the holder URL-encoded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class Fence:
 
     @classmethod
     def of(cls, lease: Mapping[str, Any]) -> Fence | None:
-        """The term that goes on by this Lease; None if nobody holds it, or it counts no terms."""
+        """Return the Lease's current term, or None if it has no holder or no transition count."""
         spec, metadata = lease.get("spec") or {}, lease["metadata"]
         holder, transitions = spec.get("holderIdentity"), spec.get("leaseTransitions")
         if not holder or transitions is None:
@@ -35,7 +35,7 @@ class Fence:
 
     @classmethod
     def parse(cls, text: str) -> Fence:
-        """Raises ValueError for what is no fence."""
+        """Parse the header value. Raises ValueError."""
         namespace, name, transitions, holder = text.split("/")
         if not (namespace and name and transitions.isdecimal() and holder):
             raise ValueError(f"not a fence: {text!r}")

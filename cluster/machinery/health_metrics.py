@@ -1,4 +1,4 @@
-"""What `/metrics/slis` tells: how the checks of a component's health ended."""
+"""The results of a component's health checks, for `/metrics/slis`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Durations, counted by upper bound, for Prometheus."""
+"""A Prometheus histogram of durations."""
 
 from __future__ import annotations
 

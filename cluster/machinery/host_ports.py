@@ -12,21 +12,21 @@ ANY = "0.0.0.0"
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """Address "0.0.0.0" is all addresses."""
+    """A host port. The address 0.0.0.0 means all addresses."""
 
     address: str
     protocol: str
     number: int
 
     def excludes(self, other: Port) -> bool:
-        """Whether one node cannot have both."""
+        """Return whether the two ports conflict on one node."""
         if (self.protocol, self.number) != (other.protocol, other.number):
             return False
         return self.address == other.address or ANY in (self.address, other.address)
 
 
 def of_pod(spec: Object) -> Iterable[Port]:
-    """Of containers, and of init containers that stay (sidecars)."""
+    """Return the host ports of the pod's containers and sidecars."""
     sidecars = [c for c in spec.get("initContainers") or () if c.get("restartPolicy") == "Always"]
     for container in (*(spec.get("containers") or ()), *sidecars):
         for port in container.get("ports") or ():

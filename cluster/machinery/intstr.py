@@ -8,12 +8,12 @@ _PERCENT = re.compile(r"[0-9]+%")
 
 
 def is_percent(value: object) -> bool:
-    """Whether it is text of digits and a percent sign."""
+    """Return whether the value is a string of digits followed by a percent sign."""
     return isinstance(value, str) and _PERCENT.fullmatch(value) is not None
 
 
 def resolve(value: int | str, total: int, round_up: bool) -> int:
-    """The number meant by `value` when the whole is `total`; ValueError for other text."""
+    """Resolve a count or a percentage of `total`. Raises ValueError for other strings."""
     if isinstance(value, int):
         return value
     if not is_percent(value):

@@ -20,28 +20,28 @@ def other(family: str) -> str:
 
 
 def each(texts: str) -> list[str]:
-    """Of `10.0.0.0/16,fd00::/112`."""
+    """Split a list such as `10.0.0.0/16,fd00::/112`."""
     return [text.strip() for text in texts.split(",") if text.strip()]
 
 
 def of_list(texts: str) -> list[str]:
-    """The families of those that stand there, in their order."""
+    """Return the family of each entry, in order."""
     return [of(text) for text in each(texts)]
 
 
 def among(texts: str | Iterable[str], family: str) -> list[str]:
-    """Those of this family."""
+    """Return the entries of this family."""
     listed = each(texts) if isinstance(texts, str) else texts
     return [text for text in listed if of(text) == family]
 
 
 def first(texts: str | Iterable[str], family: str) -> str:
-    """The first of this family, or ""."""
+    """Return the first entry of this family, or an empty string."""
     return next(iter(among(texts, family)), "")
 
 
 def canonical(address: str) -> str:
-    """An IPv6 address can be written in several ways; what is no address stays as it is."""
+    """Return the canonical form of an IPv6 address. Other strings are returned unchanged."""
     if ":" not in address:
         return address
     try:
@@ -58,17 +58,17 @@ def of_pod(pod: dict[str, Any], family: str) -> str:
 
 
 def of_service(service: dict[str, Any]) -> list[str]:
-    """Its cluster IPs; none if it is headless."""
+    """Return the Service's cluster IPs. A headless Service has none."""
     spec = service["spec"]
     every = spec.get("clusterIPs") or [spec.get("clusterIP") or ""]
     return [canonical(address) for address in every if address not in ("", "None")]
 
 
 def host_port(host: str, port: int) -> str:
-    """As one text."""
+    """Join a host and a port, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def alone(address: str) -> str:
-    """The range that has only this address."""
+    """Return the CIDR that contains only this address."""
     return f"{address}/{128 if of(address) == IPV6 else 32}"

@@ -1,4 +1,4 @@
-"""Why a text is not the JSON that it should be, in the words of Go's decoder."""
+"""Describes JSON errors with the messages of Go's decoder."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _BRACKET = re.compile(r"[][{}]")
 
 
 def of_object(text: bytes) -> str:
-    """Empty if it is an object, or null."""
+    """Return the error message, or an empty string if the text is an object or null."""
     try:
         found = json.loads(text.decode(errors="replace"), parse_int=float)
     except json.JSONDecodeError as error:
@@ -50,7 +50,7 @@ def _said(error: json.JSONDecodeError) -> str:
 
 
 def _last_of(text: str) -> str:
-    """What stands at the end of the list or object that is open there."""
+    """Describe the last element of the innermost open list or object."""
     open_: list[str] = []
     for bracket in _BRACKET.findall(_STRING.sub("", text)):
         if bracket in "[{":

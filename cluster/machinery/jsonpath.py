@@ -16,7 +16,7 @@ from typing import Any
 Step = Callable[[Any], Iterator[Any]]
 MAX_LENGTH = 4096
 MAX_FOUND = 10_000
-"""Recursive descents of recursive descents would not be bounded."""
+"""Limits the results, which nested recursive descents would multiply."""
 
 _NAME = re.compile(r"(?:\\.|[A-Za-z0-9_\-$/])+")
 _SIMPLE = re.compile(r"(?:\.(?:\\.|[A-Za-z0-9_\-/])+|\['[^']+'\]|\[\"[^\"]+\"\])+")
@@ -24,7 +24,7 @@ _FILTER = re.compile(r"(.+?)\s*(==|!=|<=|>=|<|>)\s*(.+)")
 
 
 class PathError(ValueError):
-    """Not a path of this dialect."""
+    """The path is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,14 +35,14 @@ class Path:
     steps: tuple[Step, ...]
 
     def find(self, obj: Any) -> list[Any]:
-        """Every value that the path leads to, in order."""
+        """Return all matching values in order."""
         found = [obj]
         for step in self.steps:
             found = [item for value in found for item in step(value)][:MAX_FOUND]
         return found
 
     def first(self, obj: Any) -> Any:
-        """The first of them, or None."""
+        """Return the first matching value, or None."""
         found = self.find(obj)
         return found[0] if found else None
 
@@ -62,7 +62,7 @@ def fields(text: str) -> tuple[str, ...]:
 
 @lru_cache(maxsize=1024)
 def parse(text: str) -> Path:
-    """PathError if it is none. Braces round the whole (`{.spec}`) are allowed."""
+    """Parse a path, which may be in braces (`{.spec}`). Raises PathError."""
     if len(text) > MAX_LENGTH:
         raise PathError(f"longer than {MAX_LENGTH} characters")
     inner = text[1:-1] if text.startswith("{") and text.endswith("}") else text
@@ -100,7 +100,7 @@ def _steps(text: str) -> Iterator[Step]:
 
 
 def _closing(text: str, at: int) -> int:
-    """The place of the bracket that closes the one at `at`; quotes hide brackets."""
+    """Return the index of the bracket that closes the one at `at`, skipping quoted text."""
     depth, quote = 0, ""
     for place in range(at, len(text)):
         char = text[place]

@@ -7,7 +7,7 @@ from cluster.machinery.resources import Resource
 
 ROOT = "/registry/"
 CLAIMS = ROOT + "ranges/"
-"""Cluster IPs and node ports that are taken, one key each."""
+"""Allocated cluster IPs and node ports, with one key each."""
 ENDPOINT_LEASES = ROOT + "apiservers/"
 """One key per live API server, under a lease."""
 
@@ -15,7 +15,7 @@ _VIEWED = frozenset(name.rpartition("/")[2] for name in conversion.STORED)
 
 
 def prefix(resource: Resource, namespace: str = "") -> str:
-    """Of all objects of a resource, or of those in one namespace. Ends with a slash."""
+    """Return the key prefix of a resource, optionally in one namespace. It ends with a slash."""
     kept = stored_as(resource)
     base = f"{ROOT}{kept.group}/" if kept.group else ROOT
     base = f"{base}{kept.plural}/"
@@ -23,7 +23,7 @@ def prefix(resource: Resource, namespace: str = "") -> str:
 
 
 def stored_as(resource: Resource) -> Resource:
-    """The resource whose version the store holds: itself, unless it is a view of another."""
+    """Return the resource under which this one is stored. Usually it is the same."""
     if resource.plural not in _VIEWED:
         return resource
     name = conversion.STORED.get(f"{resource.api_version}/{resource.plural}")
@@ -31,7 +31,7 @@ def stored_as(resource: Resource) -> Resource:
 
 
 def key(resource: Resource, namespace: str, name: str) -> str:
-    """Of one object."""
+    """Return the key of one object."""
     return prefix(resource, namespace) + name
 
 

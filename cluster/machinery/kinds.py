@@ -1,7 +1,6 @@
-"""Checks, prunes and defaults bodies of one kind, whether built-in or custom.
+"""The interface that checks, prunes and defaults objects of a kind, and its built-in form.
 
-Belongs here: the interface, and the kinds of the tables. Kinds of custom resources, which a
-structural schema describes: `cluster.machinery.structural`.
+Custom resources implement it with `cluster.machinery.structural`.
 """
 
 from __future__ import annotations
@@ -18,22 +17,22 @@ class Kind(Protocol):
 
     @property
     def merge_type(self) -> str:
-        """The type that strategic merge patches go by; "" where there are none."""
+        """The type for strategic merge patches, or an empty string if they are unsupported."""
         ...
 
     def check_types(self, obj: Object) -> list[str]:
-        """What a decoder says of values of the wrong JSON type."""
+        """Return the decoder's errors for values of the wrong JSON type."""
         ...
 
     def unknown_fields(self, obj: Object) -> list[str]:
-        """`unknown field "spec.x"` for each field that the kind has not."""
+        """Return `unknown field "spec.x"` for each unknown field."""
         ...
 
     def prune(self, obj: Object, *, known: bool = False) -> None:
-        """Drop unknown fields, resolve nulls and write quantities as Go does; metadata is there
-        afterwards.
+        """Drop unknown fields, resolve nulls, normalize quantities and ensure that metadata
+        exists.
 
-        `known`: `unknown_fields` has found none.
+        `known` means that `unknown_fields` has found none.
         """
         ...
 

@@ -1,8 +1,8 @@
-"""Annotations by which controller and kubelet agree on `local` volumes. Pure.
+"""The annotations through which the controller and kubelets manage `local` volumes (pure).
 
-A volume is a folder of its node (or a file system of its size in a file there). The kubelet makes
-it when a pod first needs it, and says before on its Node that it holds it; the controller says on
-the Node which volumes are released; a volume is gone once its node does not hold it any more.
+A volume is a directory on its node, or a size-limited file system in a file there. The kubelet
+lists the volume on its Node, then creates it when a pod first needs it. The controller lists
+released volumes on the Node. A volume is deleted once its node no longer lists it.
 """
 
 from __future__ import annotations
@@ -14,25 +14,25 @@ from cluster.machinery.meta import Object
 
 PROVISIONER = "raykube.io/local"
 DRIVER = "local.raykube.io"
-"""In the volumes themselves: names of drivers have no slash."""
+"""The name used in volumes, because driver names cannot contain a slash."""
 CLASS = "local"
 HELD = "volumes.raykube.dev/held"
 RELEASED = "volumes.raykube.dev/released"
 FINALIZER = "volumes.raykube.dev/held-by-node"
 SIZE_LIMIT = "sizeLimit"
-"""Parameter of a class, attribute of a volume: "off" makes plain folders everywhere."""
+"""StorageClass parameter and volume attribute. With "off", volumes are plain directories."""
 HOSTNAME = "kubernetes.io/hostname"
 
 _HANDLE = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 
 
 def is_local(volume: Object) -> bool:
-    """Whether a PersistentVolume is one of these."""
+    """Return whether a PersistentVolume uses this driver."""
     return ((volume["spec"].get("csi") or {}).get("driver")) == DRIVER
 
 
 def is_handle(text: str) -> bool:
-    """Handles are names of folders, and nothing else."""
+    """Return whether a handle is safe to use as a directory name."""
     return bool(_HANDLE.fullmatch(text)) and ".." not in text
 
 
@@ -51,7 +51,7 @@ def listed(names: Iterable[str]) -> str:
 
 
 def node_of(volume: Object) -> str:
-    """Whose host name the volume's affinity asks for; "" if it names none."""
+    """Return the hostname that the volume's affinity requires, or an empty string."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     for term in required.get("nodeSelectorTerms") or ():
         for expression in term.get("matchExpressions") or ():

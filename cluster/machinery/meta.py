@@ -18,7 +18,7 @@ def format_time(unix_s: float) -> str:
 
 @lru_cache(maxsize=256)
 def _to_the_second(unix_s: int) -> str:
-    """Much of what is written in one second bears the same time."""
+    """Format a whole second. Cached, because many writes share one timestamp."""
     return datetime.fromtimestamp(unix_s, UTC).isoformat()[:19]
 
 
@@ -29,7 +29,7 @@ def format_micro_time(unix_s: float) -> str:
 
 
 def parse_time(text: str) -> float:
-    """Seconds since the epoch of an RFC 3339 time; ValueError when it is none."""
+    """Parse an RFC 3339 time into seconds since the epoch. Raises ValueError."""
     return parse_micros(text) / 10**6
 
 
@@ -52,7 +52,7 @@ def namespace(obj: Object) -> str:
 
 
 def finalizers(obj: Object) -> list[str]:
-    """Of an object; a new list."""
+    """Return a new list of the object's finalizers."""
     return list(obj["metadata"].get("finalizers") or ())
 
 
@@ -69,7 +69,7 @@ def split_key(text: str) -> tuple[str, str]:
 
 
 def zone(node: Object) -> str:
-    """Of a Node; empty if it has none."""
+    """Return a Node's zone, or an empty string."""
     labels = (node.get("metadata") or {}).get("labels") or {}
     return str(labels.get("topology.kubernetes.io/zone") or "")
 
@@ -101,7 +101,7 @@ def controller_of(obj: Object) -> Object | None:
 
 
 def observed_generation(obj: Object) -> Object:
-    """For a status or a condition: which generation of the spec it is about."""
+    """Return the `observedGeneration` field for a status or a condition."""
     generation = obj["metadata"].get("generation")
     return {} if generation is None else {"observedGeneration": generation}
 

@@ -1,4 +1,4 @@
-"""Node selector terms: which nodes an affinity of a pod or of a volume means. Pure."""
+"""Matches the node selector terms of pods and volumes against nodes (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nulls of JSON, as Go's decoder resolves them: a null field is absent, a null element is zero."""
+"""Resolves JSON nulls like Go's decoder: a null field is unset, and a null element is zero."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ _ZEROS: dict[str, Any] = {
 
 
 def resolve(obj: dict[str, Any], type_name: str) -> None:
-    """In place, wherever the schema reaches; content that is anybody's keeps its nulls."""
+    """Resolve nulls in place. Free-form content keeps its nulls."""
     if contains_null(obj):
         _struct(obj, type_name)
 
 
 def contains_null(value: Any) -> bool:
-    """Whether there is a null anywhere: most objects have none, and need no second look."""
+    """Return whether the value contains a null. Most objects do not, and are skipped."""
     rest = [value]
     while rest:
         item = rest.pop()
@@ -39,7 +39,7 @@ def contains_null(value: Any) -> bool:
 
 
 def _zero(type_: str) -> Any:
-    """The zero value of an element; times and structs that are null stay out."""
+    """Return the zero value of an element. Null times and structs are omitted."""
     if type_ in _ZEROS:
         return _ZEROS[type_]
     if type_.startswith("[]"):

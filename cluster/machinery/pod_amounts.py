@@ -11,9 +11,9 @@ Amounts = dict[str, int]
 
 
 def of_containers(spec: Object, of: Callable[[Object], Amounts]) -> Amounts:
-    """Containers together, or the init container that needs more; sidecars stay (KEP-753).
+    """Return the sum of the containers, or the peak during initialization if that is higher.
 
-    `of` gives a container's own amounts, as a new dict.
+    Sidecars count in both (KEP-753). `of` returns a container's own amounts as a new dict.
     """
     total: Amounts = {}
     for container in spec.get("containers") or ():
@@ -33,13 +33,13 @@ def of_containers(spec: Object, of: Callable[[Object], Amounts]) -> Amounts:
 
 
 def larger(one: Amounts, other: Amounts) -> Amounts:
-    """The larger of each."""
+    """Return the maximum of each resource."""
     if not other:
         return one
     return {name: max(one.get(name, 0), other.get(name, 0)) for name in one.keys() | other.keys()}
 
 
 def add(total: Amounts, more: Amounts) -> None:
-    """Into `total`, in place."""
+    """Add `more` to `total` in place."""
     for name, amount in more.items():
         total[name] = total.get(name, 0) + amount

@@ -1,4 +1,4 @@
-"""The ResourceClaims of a pod: those that it names, and those that were made for it. Pure."""
+"""The ResourceClaims of a pod, whether it names them or they were generated for it (pure)."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from cluster.machinery.meta import Object
 
 
 def names(pod: Object) -> dict[str, str]:
-    """Each claim by its name in the pod: "" where the template makes none for this pod. One that
-    has not been made yet is missing.
+    """Map each claim's name in the pod to the name of its ResourceClaim.
+
+    The value is "" if the template generates no claim for this pod. Claims that have not been
+    generated yet are missing.
     """
     statuses = (pod.get("status") or {}).get("resourceClaimStatuses") or ()
     made = {each["name"]: each.get("resourceClaimName") or "" for each in statuses}
@@ -17,7 +19,7 @@ def names(pod: Object) -> dict[str, str]:
 
 
 def of_extended_resources(pod: Object) -> Object:
-    """What the scheduler tells of the claim whose devices are the pod's extended resources."""
+    """Return the scheduler's status for the claim that backs the pod's extended resources."""
     return (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
 
 

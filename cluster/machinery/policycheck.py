@@ -1,7 +1,7 @@
-"""Whether the expressions of a ValidatingAdmissionPolicy suit the kinds that it is about (pure).
+"""Type-checks a ValidatingAdmissionPolicy against the kinds that it matches (pure).
 
-A policy is stored whatever it says of fields: the kinds that it matches may differ, or not be there
-yet. What does not fit is told in its status.
+A policy is stored even if it fails, because the matched kinds may differ or may not exist yet.
+Problems are reported in its status.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from cluster.machinery.meta import Object
 Kind = tuple[str, str, str]
 """(group, version, kind)."""
 FindKind = Callable[[str, str, str], Kind | None]
-"""Of (group, version, plural)."""
+"""Finds the kind of a (group, version, plural)."""
 FindType = Callable[[Kind], Type | None]
 MAX_KINDS = 10
-"""As upstream: of one rule no more kinds are looked at."""
+"""Maximum number of kinds checked per rule, as upstream."""
 
 
 def warnings(policy: Object, find_kind: FindKind, find_type: FindType) -> list[Object]:
@@ -45,7 +45,7 @@ def warnings(policy: Object, find_kind: FindKind, find_type: FindType) -> list[O
 
 
 def kinds(spec: Mapping[str, Any], find_kind: FindKind) -> list[Kind]:
-    """What the rules name, sorted; rules with wildcards name nothing."""
+    """Return the kinds that the rules name, sorted. Rules with wildcards are skipped."""
     found: set[Kind] = set()
     for rule in (spec.get("matchConstraints") or {}).get("resourceRules") or ():
         named = 0
@@ -76,7 +76,7 @@ def _params(spec: Mapping[str, Any], find_type: FindType) -> Type:
 
 
 def _environment(spec: Mapping[str, Any], of_object: Type, params: Type) -> Mapping[str, Type]:
-    """Everything that the expressions may refer to, with the policy's own variables."""
+    """Return the types of all variables, including the policy's own."""
     known = {**USUAL, **IN_POLICIES, "object": of_object, "oldObject": of_object, "params": params}
     for each in spec.get("variables") or ():
         try:

@@ -1,4 +1,4 @@
-"""The quality-of-service class of a pod, which follows from what its containers ask for."""
+"""Derives a pod's quality-of-service class from its requests and limits."""
 
 from __future__ import annotations
 
@@ -7,8 +7,11 @@ from cluster.machinery.meta import Object
 
 
 def class_of(spec: Object) -> str:
-    """Guaranteed, Burstable or BestEffort, from cpu and memory of the pod as a whole (KEP-2837),
-    or of all containers."""
+    """Return Guaranteed, Burstable or BestEffort.
+
+    The class depends on the pod-level CPU and memory if they are set (KEP-2837), and otherwise on
+    those of all containers.
+    """
     if spec.get("resources") and any(_amounts(spec, part) for part in ("requests", "limits")):
         return _class_of([_amounts(spec, "requests")], [_amounts(spec, "limits")])
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
@@ -34,7 +37,7 @@ def _amounts(container: Object, part: str) -> dict[str, int]:
         try:
             amount = quantity.parse(str(found[name])) if name in found else 0
         except ValueError:
-            continue  # validation reports it; here it only must not matter
+            continue  # validation reports this error
         if amount:
             amounts[name] = amount
     return amounts

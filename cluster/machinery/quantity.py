@@ -16,7 +16,7 @@ _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "
 _SUFFIX = {power: suffix for suffix, power in _DECIMAL.items()}
 MAX_LENGTH = 128
 MAX_EXPONENT = 64
-"""Beyond these no amount is real, and the arithmetic would not be bounded."""
+"""Larger values are unrealistic, and would make the arithmetic unbounded."""
 
 
 class QuantityError(ValueError):
@@ -59,17 +59,17 @@ def _parse(text: str) -> int:
 
 
 def parse(text: str | int | float) -> int:
-    """Nano units; QuantityError for what is no quantity. Bare JSON numbers are accepted."""
+    """Parse a quantity or a JSON number into nano units. Raises QuantityError."""
     return _parse(text if isinstance(text, str) else str(text))
 
 
 def milli(text: str | int | float) -> int:
-    """Thousandths, rounded up: what CPU is counted in."""
+    """Return thousandths, rounded up. This is the unit of CPU."""
     return _ceil(parse(text), 10**6)
 
 
 def value(text: str | int | float) -> int:
-    """Whole units, rounded up: what memory is counted in."""
+    """Return whole units, rounded up. This is the unit of memory."""
     return _ceil(parse(text), NANO)
 
 
@@ -108,8 +108,9 @@ def _exponent(nano: int) -> str:
 
 
 def format(nano: int, binary: bool = False) -> str:
-    """Text of an amount: the largest suffix that leaves it whole; a binary one if that is asked
-    for and there is one.
+    """Format an amount with the largest suffix that leaves an integer.
+
+    With `binary`, a binary suffix is used if there is one.
     """
     if nano == 0:
         return "0"

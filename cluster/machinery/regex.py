@@ -1,7 +1,7 @@
-"""Regular expressions of users: RE2, whose matching takes time linear in the text.
+"""Matches users' regular expressions with RE2, which takes linear time.
 
-Patterns in schemas and CEL come from strangers; Python's own engine can be made to backtrack for
-hours. The syntax is RE2's, which is Go's. See docs/decisions/004-cel.md.
+Patterns in schemas and CEL are untrusted, and Python's engine can be made to backtrack for hours.
+RE2's syntax is also Go's. See docs/decisions/004-cel.md.
 """
 
 from __future__ import annotations

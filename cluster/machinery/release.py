@@ -1,6 +1,6 @@
-"""The release of Kubernetes whose API this is: what the tables are made from and servers say."""
+"""The Kubernetes release that the tables are generated from and that servers report."""
 
 MAJOR, MINOR = "1", "36"
 RELEASE = f"v{MAJOR}.{MINOR}.0"
 GIT_VERSION = f"{RELEASE}+raykube"
-"""Of our components."""
+"""The version that our components report."""

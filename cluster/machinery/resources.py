@@ -21,7 +21,7 @@ class Subresource:
 
     @property
     def api_version(self) -> str:
-        """Of the subresource's kind, which may belong to another group."""
+        """The apiVersion of the subresource's kind, which may be in another group."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
 
@@ -43,27 +43,27 @@ class Resource:
 
     @property
     def list_kind(self) -> str:
-        """The kind of a list; a custom resource may call it something of its own."""
+        """The kind of a list. A CRD can choose its own."""
         return self.listed_as or f"{self.kind}List"
 
     @property
     def api_version(self) -> str:
-        """ "apps/v1", or "v1" for the core group."""
+        """For example `apps/v1`, or `v1` for the core group."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
     def group_resource(self) -> str:
-        """ "deployments.apps", or "pods" for the core group."""
+        """For example `deployments.apps`, or `pods` for the core group."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def group_kind(self) -> str:
-        """ "Deployment.apps", or "Pod" for the core group."""
+        """For example `Deployment.apps`, or `Pod` for the core group."""
         return f"{self.kind}.{self.group}" if self.group else self.kind
 
     @property
     def stable(self) -> bool:
-        """Neither alpha nor beta: those are off unless asked for."""
+        """Whether the version is neither alpha nor beta. Those are disabled by default."""
         return "alpha" not in self.version and "beta" not in self.version
 
     def subresource(self, name: str) -> Subresource | None:
@@ -95,13 +95,13 @@ def _subresource(row: list[Any]) -> Subresource:
 def custom_resource(
     group: str, version: str, plural: str, kind: str, *, namespaced: bool = True
 ) -> Resource:
-    """A kind that the API serves and raykube does not know, for informers and the client."""
+    """Describe a resource that is not built in, for use with informers and the client."""
     verbs = ("create", "delete", "get", "list", "patch", "update", "watch")
     return Resource(group, version, plural, kind, namespaced, kind.lower(), (), (), verbs, ())
 
 
 ALL: tuple[Resource, ...] = tuple(_resource(row) for row in tables.load("resources.json"))
-"""Alpha and beta versions included; a server serves the `stable` ones unless told otherwise."""
+"""All resources, including alpha and beta versions. Servers serve `stable` ones by default."""
 
 
 def _preference(resource: Resource) -> tuple[bool, bool, int]:

@@ -1,4 +1,4 @@
-"""Where an object keeps what its `/scale` shows: replicas wanted and there, and its selector."""
+"""The paths of the fields behind `/scale`: desired replicas, actual replicas and selector."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class ScalePaths:
     selector: tuple[str, ...] = ()
 
     def scale_of(self, obj: Object, unset: int | None = None) -> Object:
-        """The autoscaling/v1 Scale of an object.
+        """Return the autoscaling/v1 Scale of an object.
 
-        Where the object does not say its replicas: `unset`, or a KeyError if that is None.
+        If the object has no replica count, use `unset`, or raise KeyError if that is None.
         """
         metadata = obj["metadata"]
         replicas = at(obj, self.spec_replicas)
@@ -47,7 +47,7 @@ class ScalePaths:
         }
 
     def set_replicas(self, obj: Object, replicas: int) -> None:
-        """In place."""
+        """Set the desired replicas in place."""
         place = obj
         for name in self.spec_replicas[:-1]:
             place = place.setdefault(name, {})

@@ -1,7 +1,7 @@
-"""Types of the API as tables: which fields an object has, and how they merge and travel.
+"""The API's types as tables: their fields, merge strategies and wire formats.
 
-A type name is the protobuf name, "k8s.io.api.core.v1.Pod". Definitions are made from the
-generated table on first use, one at a time, and kept.
+A type name is the protobuf name, such as `k8s.io.api.core.v1.Pod`. Each definition is built from
+the generated table on first use and cached.
 """
 
 from __future__ import annotations
@@ -117,12 +117,12 @@ def _pointers() -> dict[str, frozenset[str]]:
 
 
 def pointers(type_name: str) -> frozenset[str]:
-    """The scalar fields of a type whose zero is a value that somebody set."""
+    """Return a type's scalar pointer fields, in which zero differs from unset."""
     return _pointers().get(type_name, frozenset())
 
 
 def usual_wire(type_: str) -> str:
-    """The protobuf type of a field of this type, where the table says nothing else."""
+    """Return the default protobuf type for a field of this type."""
     if type_.startswith("[]"):
         return usual_wire(type_[2:])
     if type_.startswith("{}"):

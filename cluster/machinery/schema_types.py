@@ -1,6 +1,6 @@
-"""The kinds of the API as CEL types, for checking expressions before there is any object (pure).
+"""The API's kinds as CEL types, for type-checking expressions (pure).
 
-Types are recursive (a schema contains schemas), so fields are made when they are asked for.
+Types can be recursive, so fields are resolved lazily.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FORMATS = {"string:byte": types.BYTES, "string:date-time": types.TIMESTAMP}
 
 
 class _Fields(Mapping[str, Type]):
-    """Of a definition, under their own names and as CEL escapes them."""
+    """The fields of a definition, under both their plain and their CEL-escaped names."""
 
     def __init__(self, definition: schema.Definition) -> None:
         self._fields = dict(definition.fields)
@@ -47,7 +47,7 @@ class _Fields(Mapping[str, Type]):
 
 @cache
 def of(type_name: str) -> Type:
-    """Of a type name of the tables, as `schema.Field.type` has it; dyn for what has no shape."""
+    """Return the CEL type for a `schema.Field.type`. Free-form values are dyn."""
     if type_name.startswith("[]"):
         return types.list_of(of(type_name[2:]))
     if type_name.startswith("{}"):

@@ -56,7 +56,7 @@ class Requirement:
 
 
 def _integer(text: str) -> int | None:
-    """Of 64 bits and with digits only (`int` takes 1_0 too)."""
+    """Parse a 64-bit integer strictly. Python's `int` would also accept `1_0`."""
     number = int(text) if _INTEGER.fullmatch(text) else None
     return None if number is None or not -(2**63) <= number < 2**63 else number
 
@@ -189,8 +189,8 @@ class _Parser:
 
 
 def _wrong(rule: str, text: str) -> str:
-    """What the rule for such names says of a text that breaks it."""
-    from cluster.machinery.validation import formats  # it needs selectors itself
+    """Return the messages of a format rule for a string that violates it."""
+    from cluster.machinery.validation import formats  # avoids an import cycle
 
     return "; ".join(getattr(formats, rule)(text))
 
@@ -207,7 +207,7 @@ def _tokens(text: str) -> list[str]:
 
 
 def parse_labels(text: str) -> LabelSelector:
-    """`a=b,c!=d,e in (f,g),h,!i`; BadRequest when it is none. Empty text selects everything."""
+    """Parse `a=b,c!=d,e in (f,g),h,!i`. Empty text selects everything. Raises BadRequest."""
     return _Parser(text).parse() if text.strip() else EVERYTHING
 
 
@@ -215,7 +215,7 @@ _OPERATORS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": 
 
 
 def from_object(selector: Mapping[str, Any] | None) -> LabelSelector:
-    """Of a metav1.LabelSelector; None selects nothing and `{}` everything, as upstream."""
+    """Convert a metav1.LabelSelector. As upstream, None selects nothing and `{}` everything."""
     if selector is None:
         return NOTHING
     pairs = (selector.get("matchLabels") or {}).items()
@@ -230,7 +230,7 @@ def from_object(selector: Mapping[str, Any] | None) -> LabelSelector:
 
 
 def from_labels(labels: Labels | None) -> LabelSelector:
-    """Of a plain map, as in a Service's selector; an absent or empty map selects nothing."""
+    """Convert a plain map such as a Service's selector. An empty one selects nothing."""
     if not labels:
         return NOTHING
     return LabelSelector(tuple(Requirement(k, "in", (v,)) for k, v in sorted(labels.items())))

@@ -16,7 +16,7 @@ Named = Resource | str
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """Why a field was refused; reasons and messages are upstream's field.Error."""
+    """Why a field was rejected. Reasons and messages are those of upstream's field.Error."""
 
     reason: str
     message: str
@@ -27,7 +27,7 @@ class Cause:
 
 
 class ApiError(Exception):
-    """An answer that is not a success; `status` is the object a client receives."""
+    """An error response. `status` is the object that the client receives."""
 
     def __init__(self, status: Status) -> None:
         super().__init__(status.get("message", ""))
@@ -45,12 +45,12 @@ class ApiError(Exception):
 
     @property
     def message(self) -> str:
-        """The text for people."""
+        """The human-readable message."""
         return str(self.status.get("message") or "")
 
 
 class ResourceVersionTooLarge(ApiError):
-    """504: what was read does not hold that version yet."""
+    """504: the cache has not reached the requested version yet."""
 
 
 def failure(code: int, reason: str, message: str, details: Status | None = None) -> ApiError:
@@ -72,7 +72,7 @@ def _bounded(detail: Any) -> Any:
 
 
 def success(details: Status | None = None) -> Status:
-    """The Status object that answers a finished deletion."""
+    """Return the Status for a completed deletion."""
     status: Status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
     return status | {"details": details} if details else status
 
@@ -115,7 +115,7 @@ def conflict(resource: Named, name: str, text: str = STALE) -> ApiError:
 
 
 def causes_of(causes: Iterable[Cause]) -> list[Status]:
-    """The causes as they stand in `details.causes`."""
+    """Format causes for `details.causes`."""
     return [{"reason": c.reason, "message": c.message, "field": c.field} for c in causes]
 
 
@@ -138,7 +138,7 @@ def bad_request(message: str) -> ApiError:
 
 
 def unauthorized(message: str = "Unauthorized") -> ApiError:
-    """401: nobody knows who asks."""
+    """401: the client is not authenticated."""
     return failure(401, "Unauthorized", message)
 
 
@@ -157,7 +157,7 @@ def path_not_found(
 
 
 def method_not_allowed(resource: Named, action: str) -> ApiError:
-    """405: the resource is there but not this verb."""
+    """405: the resource does not support this verb."""
     message = f"{action} is not supported on resources of kind {_text(resource)!r}"
     message = message.replace("'", '"')
     return failure(405, "MethodNotAllowed", message, _details(resource, ""))
@@ -190,7 +190,7 @@ def request_entity_too_large(message: str) -> ApiError:
 
 
 def too_many_requests(message: str, retry_after_s: int = 1) -> ApiError:
-    """429: come back after `retry_after_s`."""
+    """429: retry after `retry_after_s`."""
     details = {"retryAfterSeconds": retry_after_s}
     return failure(429, "TooManyRequests", message, details)
 

@@ -1,7 +1,7 @@
-"""What writing a resource means: which parts a write may change, and what it fills in.
+"""Write strategies, which define what a write may change and what it fills in.
 
-Here: the base, and variants that several kinds have. Strategies are pure: the registry gives
-them objects of their own to change in place.
+This module has the base class and the variants that several kinds share. Strategies do no I/O. The
+registry gives them copies to modify in place.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ class Strategy:
     """The fields that a writer of `/status` never owns in managedFields."""
     counts_generation = False
     returns_deleted = False
-    """Whether a finished deletion is answered with the object instead of a Status."""
+    """Whether a completed deletion returns the object instead of a Status."""
     is_graceful = False
     """Whether every deletion sets `deletionTimestamp`, even one that removes the object at once."""
     orphans = False
-    """Whether a deletion that says nothing of what belongs to the object leaves that alone."""
+    """Whether a deletion without a propagation policy orphans the dependents."""
     creates_on_update = False
     """Whether a PUT to a name that does not exist creates the object."""
     unconditional = True
-    """Whether an update may leave out the version that it is meant for."""
+    """Whether an update may omit the resourceVersion."""
     expires = False
     """Whether objects live under a lease (events)."""
     assigns = False
@@ -57,7 +57,7 @@ class Strategy:
         return _STATUS if self.has_status and not subresource else frozenset()
 
     def prepare_create(self, obj: Object) -> None:
-        """Make a client's object one that may be stored."""
+        """Prepare a client's object for storage."""
         if self.has_status:
             obj["status"] = self.empty_status(obj)
         if self.counts_generation:
@@ -82,17 +82,17 @@ class Strategy:
             keep(new["metadata"], old["metadata"], part)
 
     def validate_create(self, obj: Object) -> list[Cause]:
-        """Every reason why the object may not be created."""
+        """Return all validation errors of a new object."""
         return validation.validate_create(obj)
 
     def validate_update(self, new: Object, old: Object, subresource: str = "") -> list[Cause]:
-        """Every reason why `new` may not take the place of `old`."""
+        """Return all validation errors of an update from `old` to `new`."""
         return validation.validate_update(new, old, subresource=subresource)
 
     def prepare(self, new: Object, old: Object, subresource: str) -> None:
-        """Keep of the old object whatever a write through this subresource may not change.
+        """Restore the parts that a write through this subresource may not change.
 
-        A binding changes what clients may not, so nothing is taken back from it.
+        Nothing is restored after a binding, which changes fields that clients cannot.
         """
         if subresource == "status":
             self.prepare_status(new, old)
@@ -102,14 +102,14 @@ class Strategy:
             self.prepare_other(new, old, subresource)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """Subresources that only this resource has."""
+        """Prepare a write through a subresource that is specific to this kind."""
         raise NotImplementedError(subresource)
 
     def stamp(self, new: Object, old: Object, now_s: float) -> None:
         """Fill in the times of an update, after `prepare`."""
 
     def observed(self, obj: Object) -> Any:
-        """The part whose changes generation counts."""
+        """Return the part of the object whose changes increment the generation."""
         return obj.get("spec")
 
     def is_changed(self, new: Any, old: Any) -> bool:
@@ -117,14 +117,14 @@ class Strategy:
         return bool(new != old)
 
     def grace_s(self, obj: Object, asked_s: int | None) -> int:
-        """Seconds of grace for a deletion; most resources know none."""
+        """Return the grace period of a deletion. It is zero for most resources."""
         return 0
 
     def mark_terminating(self, obj: Object) -> None:
         """Called when a deletion has begun but the object stays for now."""
 
     def holders(self, obj: Object) -> Iterable[str]:
-        """What keeps a deleted object: finalizers."""
+        """Return the finalizers that block the object's removal."""
         return obj["metadata"].get("finalizers") or ()
 
     def claims(self, obj: Object) -> Mapping[str, str]:
@@ -134,14 +134,16 @@ class Strategy:
     def assign(
         self, new: Object, old: Object | None, pick: Any, families: Sequence[str]
     ) -> list[Cause]:
-        """Fill in values that have to be claimed; `pick(kind)` proposes a free one. `families`: of
-        the cluster's addresses, the primary one first. Returns why the object cannot have what it
-        asks for."""
+        """Assign values that must be claimed, and return any errors.
+
+        `pick(kind)` proposes a free value. `families` lists the cluster's IP families, primary
+        first.
+        """
         return []
 
 
 def keep(new: Object, old: Object, part: str) -> None:
-    """`part` of `new` becomes what it is in `old`, or goes if it is not there."""
+    """Copy `part` from `old` to `new`, or remove it if `old` lacks it."""
     if part in old:
         new[part] = old[part]
     else:
@@ -149,7 +151,7 @@ def keep(new: Object, old: Object, part: str) -> None:
 
 
 def keep_all_but_managers(new: Object, old: Object) -> None:
-    """The metadata stays as it was; who manages which field does not."""
+    """Restore the old metadata, except for managedFields."""
     managers = new["metadata"].get("managedFields")
     new["metadata"] = dict(old["metadata"])
     if managers is not None:
@@ -157,7 +159,7 @@ def keep_all_but_managers(new: Object, old: Object) -> None:
 
 
 def keep_system_metadata(new: Object, old: Object) -> None:
-    """What only the server may write survives every update (rest.BeforeUpdate)."""
+    """Restore the metadata that only the server may write (rest.BeforeUpdate)."""
     for name in (
         "uid",
         "creationTimestamp",
@@ -169,7 +171,7 @@ def keep_system_metadata(new: Object, old: Object) -> None:
 
 
 def fill_system_metadata(obj: Object, uid: str, now_s: float) -> None:
-    """What every new object gets; what a client sent in its place is ignored."""
+    """Set the system metadata of a new object, overriding any values from the client."""
     metadata = obj["metadata"]
     for name in ("resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds"):
         metadata.pop(name, None)
@@ -218,6 +220,6 @@ class ConfigStrategy(SpecAndStatus):
 
 
 def versioned(strategy: Strategy) -> Strategy:
-    """Of a resource whose updates must say which version they are meant for."""
+    """Make a strategy require a resourceVersion in updates."""
     strategy.unconditional = False
     return strategy

@@ -1,6 +1,6 @@
-"""Objects against their schema: unknown fields, duplicate keys and wrong JSON types.
+"""Checks objects against their schema for unknown fields, duplicate keys and wrong types.
 
-Each type is compiled once into a tree of what may stand where; scalars need no entry.
+Each type is compiled once into a tree of its allowed fields. Scalars need no entry.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def _struct(type_name: str) -> _Struct | None:
 
 
 def check(obj: Mapping[str, Any], type_name: str) -> list[str]:
-    """`unknown field "spec.foo"` for each field that the type has not, with its path."""
+    """Return `unknown field "spec.foo"` for each unknown field."""
     found: list[str] = []
     struct = _struct(type_name)
     if struct is not None:
@@ -59,13 +59,13 @@ def check(obj: Mapping[str, Any], type_name: str) -> list[str]:
 
 
 def prune(obj: dict[str, Any], type_name: str) -> None:
-    """In place: drop every field that the type has not, and resolve nulls as Go does."""
+    """Drop unknown fields and resolve nulls as Go does, in place."""
     nulls.resolve(obj, type_name)
     drop_unknown(obj, type_name)
 
 
 def drop_unknown(obj: dict[str, Any], type_name: str) -> None:
-    """In place: drop every field that the type has not."""
+    """Drop unknown fields in place."""
     struct = _struct(type_name)
     if struct is not None:
         _find_unknown(obj, struct, "", [], drop=True)
@@ -139,10 +139,10 @@ def _keys(value: Any) -> int:
 
 
 def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
-    """`duplicate field "spec.y"` for each key that stands twice in one object of JSON text.
+    """Return `duplicate field "spec.y"` for each duplicate key in JSON text.
 
-    `value`: what it was decoded to, if that is known: where it has as many keys as the text seems
-    to have (strings may look like more), there are no duplicates and no second parser is needed.
+    `value` is the decoded body, if known. If it has as many keys as the text appears to have, there
+    are no duplicates and the text is not parsed again.
     """
     if value is not None and _key_ends(body) == _keys(value):
         return []

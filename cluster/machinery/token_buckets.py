@@ -12,7 +12,7 @@ class TokenBuckets:
     def __init__(self, burst: float, per_s: float, keys_max: int) -> None:
         self._burst, self._per_s, self._keys_max = burst, per_s, keys_max
         self._buckets: OrderedDict[Hashable, tuple[float, float]] = OrderedDict()
-        """What is left, as of when."""
+        """The remaining tokens of each key, and the time of the last update."""
 
     def spend(self, key: Hashable, now_s: float) -> bool:
         """Take a token, if there is one."""

@@ -1,7 +1,7 @@
-"""JSON types against the schema, with the messages of Go's decoder.
+"""Checks JSON types against the schema, with the messages of Go's decoder.
 
-A checker is compiled per type: a function that takes a value, the Go struct it stands in and
-the path of field names, and appends messages. null is fine everywhere, as in Go.
+One checker is compiled per type. It takes a value, the name of the enclosing Go struct and the
+field path, and appends messages. As in Go, null is valid everywhere.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ Checker = Callable[[Any, str, str, list[str]], None]
 
 _RANGES = {"integer:int32": ("int32", 2**31), "integer:int64": ("int64", 2**63)}
 _PLAIN = {"string": str, "boolean": bool}
-"""Types whose values need no other look."""
+"""Types that need no check beyond their JSON type."""
 _GO = {"string": "string", "boolean": "bool", "string:byte": "[]uint8", "number:double": "float64"}
 _LINE_ENDS = re.compile(r"[\r\n]")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
 
 
 def check_types(obj: Mapping[str, Any], type_name: str) -> list[str]:
-    """What Go's decoder says of each value of the wrong JSON type, in order of the object.
+    """Return Go's message for each value of the wrong JSON type, in the object's order.
 
-    `json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type
-    int32`; the server puts the kind in front and answers 400.
+    An example is `json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas
+    of type int32`. The server prefixes the kind and responds with 400.
     """
     found: list[str] = []
     _checker(type_name)(obj, "", "", found)
@@ -45,7 +45,7 @@ def _kind(value: Any) -> str:
 
 
 def _go_type(type_: str) -> str:
-    """ "[]v1.Container" of "[]k8s.io.api.core.v1.Container"."""
+    """Convert `[]k8s.io.api.core.v1.Container` to `[]v1.Container`."""
     if type_.startswith("[]"):
         return "[]" + _go_type(type_[2:])
     if type_.startswith("{}"):
@@ -78,7 +78,7 @@ def _checker(type_: str) -> Checker:
 
 
 def _holder_checker(type_: str, holder: type, items: Callable[[Any], Iterable[Any]]) -> Checker:
-    """Of a list or a map, and of all that it holds."""
+    """Return the checker of a list or a map and its elements."""
     element = _checker(type_[2:])
 
     def check(value: Any, struct: str, path: str, found: list[str]) -> None:
@@ -192,7 +192,7 @@ def _object(value: Any, struct: str, path: str, found: list[str]) -> None:
 
 
 def _anything(value: Any, struct: str, path: str, found: list[str]) -> None:
-    """JSON of any form."""
+    """Accept any JSON value."""
 
 
 _SPECIAL: dict[str, Checker] = {

@@ -34,7 +34,7 @@ def fits(volume: Object, claim: Object) -> bool:
 
 
 def mismatch(volume: Object, claim: Object) -> str | None:
-    """Why the claim cannot have this volume. One that names the claim may be of another class."""
+    """Return why the claim cannot use this volume. A reserved one may have another class."""
     spec, wanted = volume["spec"], claim["spec"]
     asked = ((wanted.get("resources") or {}).get("requests") or {}).get("storage", "0")
     if volume["metadata"].get("deletionTimestamp"):
@@ -54,7 +54,7 @@ def mismatch(volume: Object, claim: Object) -> str | None:
 
 
 def match(claim: Object, volumes: Iterable[Object]) -> Object | None:
-    """One reserved for the claim; else the smallest free one that its selector allows."""
+    """Return a volume reserved for the claim, or else the smallest suitable free one."""
     selector = selector_of(claim)
     suitable = [volume for volume in volumes if suits(volume, claim, selector)]
     return min(

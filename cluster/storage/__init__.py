@@ -1,6 +1,5 @@
-"""How objects are kept: bytes in the store, registries per resource, the watch cache.
+"""The storage layer: stored encoding, one registry per resource, and the watch cache.
 
-Belongs here: what a write must check and change, revisions, deletion, allocation, lists and
-watches. Does not: HTTP, users, media types (`cluster.apiserver`), the rules of a kind's fields
-(`cluster.machinery`).
+It implements transactions, revisions, deletion, allocation, lists and watches. HTTP, users and
+media types are in `cluster.apiserver`. The rules of each kind are in `cluster.machinery`.
 """

@@ -1,8 +1,8 @@
-"""Refuses a binding if another scheduler has bound a pod to the node that this one has not seen.
+"""Rejects a binding if the scheduler has not seen another scheduler's binding to that node.
 
-A key for each node names the scheduler that bound a pod to it last; its revision is that of the
-binding. A binding names its scheduler and the revision up to which that has seen all pods. One that
-names neither (of a kube-scheduler) is never refused, but the others take it into account.
+One key per node names the last scheduler that bound a pod to it, and has that binding's revision. A
+binding states its scheduler and the revision up to which it has seen all pods. A binding without
+these, such as kube-scheduler's, is never rejected, but it is recorded for the others.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NODES = resources.find("v1/nodes")
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """A scheduler: its identity ("": unknown), and the revision of the newest pods it has seen."""
+    """A scheduler's identity ("" if unknown), and the revision up to which it has seen pods."""
 
     identity: str = ""
     seen: int = 0
@@ -27,12 +27,12 @@ class Writer:
 
 @dataclass(frozen=True, slots=True)
 class Last:
-    """The last binding to a node: its revision, and what the key says."""
+    """The last binding to a node: its revision and the content of the key."""
 
     revision: int = 0
     holder: str = ""
     strangers: int = 0
-    """The revision of the last binding by anybody but the holder."""
+    """The revision of the last binding by any scheduler other than the holder."""
 
     @property
     def value(self) -> bytes:
@@ -45,7 +45,7 @@ class Last:
 
 
 class BindingConflicts:
-    """Remembers its own writes: others write seldom, and the transaction fails if they did."""
+    """Caches its own writes. Other servers rarely write, and if they did, the transaction fails."""
 
     limit = 50_000
 
@@ -54,9 +54,9 @@ class BindingConflicts:
         self._last: dict[str, Last] = {}
 
     async def charge(self, node: str, writer: Writer, *, fresh: bool) -> Charge:
-        """Operations for a binding's transaction. 409 if it has not seen all pods of the node.
+        """Return the operations for a binding. Raises 409 if the scheduler's view is stale.
 
-        `fresh`: do not trust memory (the transaction that it was used for failed).
+        `fresh` bypasses the cache, after a failed transaction.
         """
         key = (PREFIX + node).encode()
         known = None if fresh else self._last.get(node)
@@ -73,7 +73,7 @@ class BindingConflicts:
         return Last.of(found[0].value, found[0].mod_revision) if found else Last()
 
     def note(self, node: str, charge: Charge, revision: int) -> None:
-        """A binding with this charge was stored."""
+        """Record that a binding with this charge was stored."""
         if len(self._last) >= self.limit:
             self._last.clear()
         (put,) = charge.ops
@@ -82,10 +82,10 @@ class BindingConflicts:
 
 
 def _unchanged(key: bytes, last: Last, writer: Writer) -> list[Compare]:
-    """What must still hold when the binding is stored.
+    """Return the conditions that must still hold when the binding is stored.
 
-    Bindings of one scheduler do not get in one another's way, however many are under way: each was
-    decided with the earlier ones counted. A stranger's in between changes the value for good.
+    Concurrent bindings of one scheduler do not conflict, because each accounts for the earlier
+    ones. Another scheduler's binding in between changes the value permanently.
     """
     if not writer.identity:
         return []

@@ -25,12 +25,12 @@ LAST = "\U0010ffff"
 
 
 class ResourceCache:
-    """Fed by `feed.Feed`; read synchronously, so every answer is of one revision.
+    """A cache that `feed.Feed` updates. Reads are synchronous, so each sees one revision.
 
-    `mirrors`: caches or feeds of the same objects in other versions, fed along with this one.
-    `floor`: watches may start at this revision or later. Changes have sequence numbers, counted
-    since the start of this server: `first_sequence` is the oldest that the window still holds.
-    `generation` counts how often the cache was loaded as a whole.
+    `mirrors` are caches or feeds of the same objects in other versions, which are updated with this
+    one. `floor` is the oldest revision at which a watch can start. Changes have sequence numbers,
+    counted from the start of the server; `first_sequence` is the oldest in the window. `generation`
+    counts the full reloads.
     """
 
     def __init__(
@@ -68,7 +68,7 @@ class ResourceCache:
     # -- feeding -----------------------------------------------------------------------------
 
     def replace(self, stored: Sequence[tuple[str, bytes, int]], revision: int) -> None:
-        """Start afresh from (key, value, mod revision); watches are ended, for history is lost."""
+        """Reload from (key, value, mod revision). The history is lost, so all watches end."""
         items = {key: self.entry(key, value, rev) for key, value, rev in stored}
         self._entries = SortedDict(items)
         self.first_sequence = self.end_sequence
@@ -110,20 +110,20 @@ class ResourceCache:
             self.first_sequence += 1
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """Call `listener` at every change, for parts of the server that follow a resource.
+        """Call `listener` on every change. It must return quickly.
 
-        Unlike watchers, who are told in rounds, it is called before anybody who waits for the
-        revision of the change goes on: it is to be quick.
+        Watchers are notified in batches, whereas a listener runs before any reader that waits for
+        the change's revision continues.
         """
         self._listeners.append(listener)
 
     def end(self, error: status.ApiError) -> None:
-        """End all watches: this cache is fed no more."""
+        """End all watches, because this cache is no longer updated."""
         for watcher in list(self._watchers):
             watcher.end(error)
 
     def notify(self) -> None:
-        """Let the watchers see what was added."""
+        """Deliver the new changes to the watchers."""
         for watcher in list(self._watchers):
             watcher.resume()
         self._batches.clear()
@@ -133,13 +133,13 @@ class ResourceCache:
     # -- reading -----------------------------------------------------------------------------
 
     def entry(self, key: str, stored: bytes, revision: int) -> Entry:
-        """What the store holds, as this cache shows it."""
+        """Build an entry from stored bytes, converted to this cache's version."""
         data = self.form.load_now(stored)
         assert data is not None, "versions that need a webhook are fed converted objects"
         return self.shown(key, data, revision)
 
     def shown(self, key: str, data: bytes, revision: int) -> Entry:
-        """An object that is in this cache's version already."""
+        """Build an entry from bytes that are already in this cache's version."""
         return read(key, data, revision, self._fields_of)
 
     def get(self, key: str) -> Entry | None:
@@ -173,7 +173,7 @@ class ResourceCache:
         ended: Callable[[status.ApiError], None],
         ready: Callable[[], bool],
     ) -> Watcher:
-        """A watcher of what happens after `revision`; 410 if that is no longer known.
+        """Return a watcher of the changes after `revision`. Raises 410 if it is too old.
 
         Nothing is delivered before the first `resume`.
         """
@@ -197,10 +197,10 @@ class ResourceCache:
         return self.end_sequence - newer
 
     def batch(self, start: int, end: int, selection: Selection) -> tuple[Batch, int]:
-        """What a selection shows of a piece of the window; shared by all who ask for the same.
+        """Return the selected changes of a part of the window, and the next sequence number.
 
-        Also returns the sequence number after the batch: large changes end it before `end`.
-        `selection` is that of a watcher: equal ones are the same object.
+        Watchers with the same position and selection share the batch. Large changes end it before
+        `end`. `selection` must be a watcher's, because selections are compared by identity.
         """
         place = (start, end, id(selection))
         found = self._batches.get(place)
@@ -218,7 +218,7 @@ class ResourceCache:
     def changes_from(self, sequence: int, limit: int) -> Sequence[Change]:
         """Changes of the window, oldest first."""
         start = sequence - self.first_sequence
-        if len(self._window) - start <= 8:  # usual: the newest few, from the right end
+        if len(self._window) - start <= 8:  # fast path for the newest few
             return [self._window[i] for i in range(start, len(self._window))][:limit]
         return list(islice(self._window, start, start + limit))
 

@@ -1,8 +1,8 @@
-"""Puts claims right: each Service has its own, and none is left of Services that are gone.
+"""Repairs the claims of Services: restores missing ones and releases orphaned ones.
 
-Claims and Services are written together, so nothing is ever to be done unless somebody has
-deleted an IPAddress, or has written to the store himself. As upstream's repair loops, it only
-tells of a value that two Services have.
+Claims and Services are written in one transaction, so repairs are needed only if an IPAddress was
+deleted or the store was modified directly. Like upstream's repair loops, this only reports a value
+that two Services hold.
 """
 
 from __future__ import annotations
@@ -26,8 +26,11 @@ SERVICES = keys.prefix(resources.find("services"))
 
 @dataclass
 class Plan:
-    """`missing`: claim -> the Service that should have it; `stray`: claims that nobody holds;
-    `twice`: claim -> Services that both say they hold it."""
+    """The repairs to make.
+
+    `missing` maps a claim to the Service that should have it. `stray` lists claims without a
+    holder. `twice` maps a claim to the Services that all hold it.
+    """
 
     missing: dict[str, KeyValue] = field(default_factory=dict)
     stray: list[KeyValue] = field(default_factory=list)
@@ -35,7 +38,7 @@ class Plan:
 
 
 def plan(services: list[KeyValue], held: Mapping[str, KeyValue]) -> Plan:
-    """What to do about a consistent view of both (pure)."""
+    """Plan the repairs from a consistent view of Services and claims (pure)."""
     found, strategy = Plan(), ServiceStrategy()
     holders: dict[str, KeyValue] = {}
     for kv in services:
@@ -55,7 +58,7 @@ def plan(services: list[KeyValue], held: Mapping[str, KeyValue]) -> Plan:
 
 
 def _ours(kv: KeyValue) -> bool:
-    """Addresses may also be kept by others, for purposes of their own."""
+    """Return whether the API server manages this claim. Others can create IPAddresses too."""
     if not kv.key.startswith(IP_CLAIMS.encode()):
         return True
     labels = encoding.decode(kv.value)["metadata"].get("labels") or {}
@@ -70,7 +73,7 @@ def _says(kv: KeyValue, claim: str, holder: str) -> bool:
 
 
 class ClaimRepair:
-    """`run` until cancelled; several servers may do this at once."""
+    """Repairs claims while `run` is running. Several servers can run it concurrently."""
 
     def __init__(self, store: Store, seams: Seams, interval_s: float = INTERVAL_S) -> None:
         self._store, self._seams, self._interval_s = store, seams, interval_s
@@ -81,10 +84,10 @@ class ClaimRepair:
             try:
                 await self.repair()
             except Exception as error:
-                log.warning("claims of Services could not be looked at: %s", error)
+                log.warning("cannot check the claims of Services: %s", error)
 
     async def repair(self) -> Plan:
-        """Look once, and put right what is not."""
+        """Check and repair the claims once."""
         prefixes = (SERVICES, IP_CLAIMS, PORT_CLAIMS)
         view = await self._store.txn(
             [], [Range(prefix.encode(), keys.prefix_end(prefix)) for prefix in prefixes]
@@ -94,7 +97,7 @@ class ClaimRepair:
         for claim, both in found.twice.items():
             log.error("%s is held by %s", claim, " and ".join(both))
         for kv in found.stray:
-            log.warning("%s belongs to no Service: it is released", kv.key.decode())
+            log.warning("%s belongs to no Service; releasing it", kv.key.decode())
             await self._store.txn([Compare(kv.key, "mod", "=", kv.mod_revision)], [Delete(kv.key)])
         for claim, service in found.missing.items():
             await self._claim(claim, service)
@@ -102,7 +105,7 @@ class ClaimRepair:
 
     async def _claim(self, claim: str, service: KeyValue) -> None:
         holder = service.key.decode()
-        log.warning("%s has no claim on %s: it gets one", holder, claim)
+        log.warning("%s has no claim on %s; restoring it", holder, claim)
         uid = new_uid(self._seams)
         data = claims.content(claim, holder, uid, self._seams.clock.wall())
         compares = [

@@ -23,15 +23,15 @@ from raftstore.types import Compare, Delete, Op, Put, Store
 NODE_PORTS = range(30000, 32768)
 RANDOM_ATTEMPTS = 8
 _LISTED_MAX = 1 << 20
-"""Of the addresses of a network, which may have more than anybody can list."""
+"""Maximum number of a network's addresses that are enumerated."""
 FAMILY = "ipaddress.kubernetes.io/ip-family"
 MANAGED_BY, MANAGER = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 Cidrs = Callable[[], Iterable[Object]]
-"""The ServiceCIDR objects that there are."""
+"""Returns the current ServiceCIDR objects."""
 
 
 class Allocator:
-    """Proposes free values. The transaction decides; after collisions the taken ones are read."""
+    """Proposes values, which the transaction checks. After collisions, it reads the taken ones."""
 
     def __init__(
         self, store: Store, service_cidr: str, randomness: Random, cidrs: Cidrs = lambda: ()
@@ -44,16 +44,16 @@ class Allocator:
 
     @property
     def first_address(self) -> str:
-        """That of the Service `default/kubernetes`."""
+        """The address of the Service `default/kubernetes`."""
         return str(self._own[self.families[0]][1])
 
     def networks(self, family: str) -> Sequence[Network]:
-        """Those that addresses come from now."""
+        """Return the networks from which addresses are currently allocated."""
         own = self._own.get(family)
         return service_networks.networks(own, self._cidrs()) if own else ()
 
     def propose(self, kind: str, family: str = "") -> str:
-        """Any value of the range. 500 if there is no network to take an address from."""
+        """Return a random value of the range. Raises 500 if there is no network."""
         if kind == PORT_CLAIMS:
             return str(self._randomness.choice(NODE_PORTS))
         found = self.networks(family)
@@ -66,7 +66,7 @@ class Allocator:
         return str(network[self._randomness.randint(low, last)])
 
     async def propose_free(self, kind: str, family: str = "") -> str:
-        """A value that nobody holds right now; 500 when all are taken."""
+        """Return a value that is currently free. Raises 500 if all are taken."""
         found = await self._store.range(
             kind.encode(), keys.prefix_end(kind), keys_only=True, limit=0
         )
@@ -85,7 +85,7 @@ class Allocator:
         return (address for address in listed if address != first)
 
     def out_of_range(self, claims: Mapping[str, str]) -> list[Cause]:
-        """Causes for values that a client asked for and that do not exist here."""
+        """Return errors for requested values that are outside the ranges."""
         causes = []
         for claim, field in claims.items():
             value = claim.rpartition("/")[2]
@@ -115,7 +115,7 @@ def _network(text: str) -> Network:
 
 
 def reserved(size: int) -> int:
-    """How many low addresses are for Services that ask for one (KEP-3070), DNS among them."""
+    """Return how many low addresses are reserved for explicit requests (KEP-3070), such as DNS."""
     return min(max(16, size // 16), 256)
 
 
@@ -125,7 +125,7 @@ def _full(kind: str) -> status.ApiError:
 
 
 def taken_cause(claim: str, field: str) -> Cause:
-    """Why a value that a client asked for is refused."""
+    """Return the error for a requested value that is already taken."""
     value = claim.rpartition("/")[2]
     if claim.startswith(PORT_CLAIMS):
         message = f"Invalid value: {value}: provided port is already allocated"
@@ -167,9 +167,9 @@ def content(claim: str, holder: str, uid: str, now_s: float) -> bytes:
 def operations(
     old: Mapping[str, str], new: Mapping[str, str], stored: Callable[[str], bytes]
 ) -> tuple[list[Compare], list[Op]]:
-    """What a transaction must compare and do so that the holder's claims become `new`.
+    """Return the compares and operations that change a holder's claims to `new`.
 
-    `stored` gives what stands in the store as a claim.
+    `stored` returns the value to store for a claim.
     """
     if not old and not new:
         return [], []

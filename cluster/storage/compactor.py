@@ -1,7 +1,7 @@
-"""Forgets old versions in the store, as kube-apiserver does for etcd.
+"""Compacts the store's history, as kube-apiserver does for etcd.
 
-Every interval it compacts to the revision of one interval ago, so any list or watch may go on
-for at least that long. Several servers doing the same do no harm: the oldest wins.
+It periodically compacts to the revision of one interval ago, so a list or watch can continue for at
+least that long. Several servers can safely do this concurrently.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ INTERVAL_S = 300.0
 
 
 async def run(store: Store, seams: Seams, feed: Feed, interval_s: float = INTERVAL_S) -> None:
-    """Until cancelled."""
+    """Compact periodically until cancelled."""
     earlier = 0
     while True:
         await seams.clock.sleep(interval_s)
@@ -27,7 +27,7 @@ async def run(store: Store, seams: Seams, feed: Feed, interval_s: float = INTERV
             if 0 < earlier < feed.revision:
                 await store.compact(earlier)
         except Compacted:
-            pass  # another server was quicker
+            pass  # another server has already compacted
         except StoreError as error:
             log.warning("the store could not be compacted to %d: %s", earlier, error)
             continue

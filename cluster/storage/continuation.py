@@ -11,7 +11,7 @@ import orjson
 from cluster.machinery import status
 
 LATEST = -1
-"""The revision of a token that goes on at the newest state: an inconsistent continuation."""
+"""The revision in a token that continues inconsistently, at the newest state."""
 _VERSION = "meta.k8s.io/v1"
 
 
@@ -27,7 +27,7 @@ class Continuation:
 
 
 def decode(token: str) -> Continuation:
-    """400 for what is not a token of ours."""
+    """Decode a token. Raises 400 if it is invalid."""
     try:
         fields = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
         if fields["v"] != _VERSION or not fields["start"] or ".." in fields["start"]:
@@ -41,7 +41,7 @@ def decode(token: str) -> Continuation:
 
 
 def expired(key: str) -> status.ApiError:
-    """410 with a token that goes on, inconsistently, at the newest state."""
+    """Return a 410 error with a token that continues inconsistently, at the newest state."""
     error = status.gone(
         "The provided continue parameter is too old to display a consistent list result. "
         "You can start a new list without the continue parameter, or use the continue token in "

@@ -1,7 +1,7 @@
-"""A custom resource can be created only while its definition stands and is not being deleted.
+"""Allows creating a custom resource only while its CRD exists and is not being deleted.
 
-Like that of the namespace, the check is part of the creating transaction: no object slips in
-behind the back of the server that deletes them all.
+Like the namespace check, this is part of the creating transaction. No object can therefore be
+created after the server has begun to delete them all.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftstore.types import Compare, Store
 
 
 class DefinitionGuard:
-    """`key`: that of the definition, in the store and in `cache`."""
+    """`key` is the CRD's key in the store and in `cache`."""
 
     def __init__(self, guard: Guard, store: Store, cache: ResourceCache, key: str) -> None:
         self._guard, self._store, self._cache, self._key = guard, store, cache, key

@@ -19,7 +19,7 @@ _BY_PROPAGATION = {ORPHAN: ORPHAN_FINALIZER, FOREGROUND: FOREGROUND_FINALIZER}
 
 
 def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float) -> Outcome:
-    """Change `obj` as its deletion asks. "keep": it is terminating already, nothing to write."""
+    """Apply a deletion to `obj`. The outcome "keep" means that it is already terminating."""
     metadata = obj["metadata"]
     before = (metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds"))
     finalizers = list(metadata.get("finalizers") or ())
@@ -39,7 +39,7 @@ def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float)
 
 
 def _mark(obj: Object, grace_s: int, now_s: float) -> None:
-    """Set the time of deletion; a second deletion may only bring it nearer."""
+    """Set the deletion time. A later deletion can only shorten the grace period."""
     metadata = obj["metadata"]
     known_s = metadata.get("deletionGracePeriodSeconds")
     if metadata.get("deletionTimestamp") and known_s is not None:
@@ -53,9 +53,9 @@ def _mark(obj: Object, grace_s: int, now_s: float) -> None:
 
 
 def _propagation(metadata: Object, strategy: Strategy, options: DeleteOptions) -> str:
-    """What the deletion says, else a finalizer that is there already, else what the kind does."""
+    """Return the requested policy, else none if a finalizer sets one, else the kind's default."""
     if strategy.expires:
-        return ""  # events own nothing, and nobody would take the finalizer away
+        return ""  # events have no dependents, and no controller would remove the finalizer
     said = any(f in _BY_PROPAGATION.values() for f in metadata.get("finalizers") or ())
     return options.propagation or (ORPHAN if strategy.orphans and not said else "")
 

@@ -56,9 +56,9 @@ def _entry(key: str, stored: bytes, revision: int, obj: Object, fields_of: Field
 
 
 class Change:
-    """One event of the watch window: `entry` is None after a deletion, `previous` on creation.
+    """One change in the watch window. `entry` is None for a deletion, `previous` for a creation.
 
-    The frames that are sent to watchers are made once per form and shared by all of them.
+    Its frames are encoded once per format and shared by all watchers.
     """
 
     __slots__ = ("_frames", "_gone", "entry", "key", "previous", "revision")

@@ -1,4 +1,4 @@
-"""Store leases for objects that expire: one lease serves the objects of a short while."""
+"""Store leases for objects that expire. Objects written at about the same time share a lease."""
 
 from __future__ import annotations
 
@@ -31,5 +31,5 @@ class SharedLeases:
         return self._lease_id
 
     def forget(self) -> None:
-        """The current lease turned out to be gone."""
+        """Discard the current lease, because it has expired."""
         self._left = 0

@@ -1,7 +1,7 @@
-"""Keeps all watch caches up to date by one watch of the store, and knows their revision.
+"""Updates all watch caches from one watch of the store, and tracks their revision.
 
-One watch over all keys makes every revision visible here, so a consistent read only needs the
-store's current revision and a short wait. Several reads share one question to the store.
+One watch over all keys sees every revision, so a consistent read needs only the store's current
+revision and a short wait. Concurrent reads share one request for that revision.
 """
 
 from __future__ import annotations
@@ -96,10 +96,10 @@ class Feed:
     # -- resources that come and go ------------------------------------------------------------
 
     async def add(self, prefix: str, cache: Follower) -> None:
-        """Feed one more cache; returns when it holds what the store held at the call.
+        """Add a cache, and return when it has everything that was stored before the call.
 
-        What happens while the range is read is kept aside, and applied where the range had not
-        seen it yet; what the range has seen before the watch comes to it is passed over.
+        Events that arrive during the initial read are buffered, and applied if the read did not
+        include them. Later events that the read did include are skipped.
         """
         kept = self._loading[prefix] = []
         self._caches[prefix] = cache
@@ -109,7 +109,7 @@ class Feed:
             self.remove(prefix)
             raise
         if self._loading.get(prefix) is not kept:
-            return  # everything was loaded anew meanwhile, this cache too
+            return  # a full reload has filled this cache meanwhile
         del self._loading[prefix]
         cache.replace(stored, revision)
         self._loaded[prefix] = revision
@@ -123,7 +123,7 @@ class Feed:
         return [(kv.key.decode(), kv.value, kv.mod_revision) for kv in found], revision
 
     def remove(self, prefix: str) -> None:
-        """Feed this cache no more."""
+        """Stop updating this cache."""
         for known in (self._caches, self._loading, self._loaded):
             known.pop(prefix, None)
 
@@ -148,9 +148,9 @@ class Feed:
             await self._seams.clock.sleep(backoff.next_s())
 
     async def _load(self) -> None:
-        """Begin with a state of the past: what happened since then is followed as it happened.
+        """Load a past revision, so that the watch replays the recent history.
 
-        The caches are ready once they have come to the revision that was the newest at first.
+        The caches are ready once they reach the revision that was current at the start.
         """
         self._newest = (await self._store.range(b"\0", count_only=True)).revision
         past = 0 if self.loaded else HISTORY_REVISIONS
@@ -169,14 +169,14 @@ class Feed:
         self._advance(revision)
 
     async def _read_past(self, revision: int) -> tuple[int, list[KeyValue]]:
-        """Everything as of a revision, or as soon after it as the store still knows."""
+        """Read everything at a revision, or at the oldest one that has not been compacted."""
         try:
             return await self._read_all(revision=revision)
         except Compacted as error:
             oldest = error.compact_revision
         try:
             return await self._read_all(revision=oldest)
-        except Compacted:  # again, just now
+        except Compacted:  # compacted again in the meantime
             return await self._read_all()
 
     async def _read_all(
@@ -292,7 +292,7 @@ class Feed:
         return self.revision
 
     async def current_revision(self) -> int:
-        """The store's, linearizable. A question asked before this call is not good enough."""
+        """Return the store's linearizable revision, from a request sent after this call."""
         answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._asking.append(answer)
         if not self._asked:
@@ -301,7 +301,7 @@ class Feed:
         return await answer
 
     async def _ask(self) -> None:
-        """One question at a time; who comes meanwhile shares the next."""
+        """Send one request at a time. Callers that arrive meanwhile share the next one."""
         answers: list[asyncio.Future[int]] = []
         try:
             while self._asking:

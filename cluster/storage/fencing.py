@@ -1,8 +1,8 @@
-"""Writes of a leader whose term is over are refused, however late they arrive.
+"""Rejects the writes of a leader whose term has ended, however late they arrive.
 
-A Lease claims one key for the term that goes on (`cluster.machinery.builtin.lease`). A write that
-names a term compares that its key is there, in its own transaction, so the store orders it before
-the end of the term or not at all.
+A Lease claims one key for its current term (see `cluster.machinery.builtin.lease`). A write that
+names a term checks that key in its own transaction, so the store commits it before the term ends or
+not at all.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LEASES = resources.find("leases.coordination.k8s.io")
 
 
 class FencedStore:
-    """The store as the leader of one term may write to it; reads go through as they are."""
+    """A store whose writes succeed only during one term. Reads pass through."""
 
     def __init__(self, store: Store, fence: Fence) -> None:
         self._store, self._fence = store, fence
@@ -31,7 +31,7 @@ class FencedStore:
     async def txn(
         self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
     ) -> TxnResult:
-        """As the store's own; 409 if the term is over, and then nothing is changed."""
+        """Run the transaction. Raises 409, and changes nothing, if the term has ended."""
         holds = Compare(self._key, "create", ">", 0)
         result = await self._store.txn([*compare, holds], success, [*failure, Range(self._key)])
         if result.succeeded:

@@ -1,4 +1,4 @@
-"""What the server makes up: uids, and the five letters that make a wanted name a new one."""
+"""Generates UIDs and the random suffixes for `generateName`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def name_suffix(seams: Seams) -> str:
-    """Five letters. One draw: each asks the system for randomness."""
+    """Return five random characters. They come from one draw, because each is a system call."""
     base = len(SUFFIX_LETTERS)
     drawn, suffix = seams.randomness.randrange(base**5), ""
     for _ in range(5):

@@ -1,4 +1,4 @@
-"""Lists: from the cache where it can answer, from the store at a revision where it cannot."""
+"""Serves lists from the cache if possible, and otherwise from the store at a revision."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Lister:
         return await self._from_cache(asked, "", self._feed.revision)
 
     async def _newest(self, asked: ListOptions, after: str) -> Page:
-        """As upstream: from the store if the cache is late."""
+        """List the newest state. As upstream, read from the store if the cache lags."""
         try:
             revision = await self._feed.fresh_below(asked.selection.prefix)
         except status.ResourceVersionTooLarge:
@@ -101,7 +101,7 @@ class Lister:
             raise status.resource_version_too_large(revision, error.revision) from None
 
     async def _is_known(self, revision: int) -> bool:
-        """Whether the cache has come so far, if need be after a while."""
+        """Return whether the cache reaches the revision within the waiting time."""
         if self._feed.revision >= revision:  # also while it is loaded anew
             return True
         with contextlib.suppress(status.ResourceVersionTooLarge):
@@ -136,7 +136,7 @@ class Lister:
         return Page(revision, entries, _token(asked, revision, last), left)
 
     async def _from_store(self, asked: ListOptions, revision: int, after: str) -> Page:
-        """Reads in slices until the page is full; one object more tells whether any follow."""
+        """Read in slices until the page is full. One extra object shows whether more follow."""
         prefix, selection = asked.selection.prefix, asked.selection
         start, end = (after.encode() + b"\0" if after else prefix.encode()), prefix_end(prefix)
         size = SCAN_KEYS if selection.selective or not asked.limit else asked.limit + 1

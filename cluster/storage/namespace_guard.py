@@ -31,7 +31,7 @@ class Guard(Protocol):
 
 
 class NamespaceGuard:
-    """`cache` is that of namespaces; where it does not know one, the store is asked."""
+    """Checks namespaces in `cache`, and in the store if they are not cached."""
 
     def __init__(self, store: Store, cache: ResourceCache) -> None:
         self._store, self._cache = store, cache

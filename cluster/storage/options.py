@@ -1,4 +1,4 @@
-"""What a client may ask of a write."""
+"""The options of write requests."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ FOREGROUND = "Foreground"
 
 @dataclass(frozen=True, slots=True)
 class Preconditions:
-    """Empty text: not asked for."""
+    """Preconditions of a write. An empty string means that there is none."""
 
     uid: str = ""
     resource_version: str = ""
 
     def refusal(self, resource: Resource, obj: Object) -> ApiError | None:
-        """409 if the object is not the one, or not in the version, that the client means."""
+        """Return a 409 error if the object's UID or resourceVersion does not match."""
         metadata = obj["metadata"]
         name, version = metadata["name"], self.resource_version
         if self.uid and self.uid != metadata["uid"]:

@@ -1,4 +1,4 @@
-"""Pods, claims and DeviceClasses as quotas on extended resources have to know them."""
+"""Provides the pods, claims and DeviceClasses that quotas on extended resources need."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.storage.entry import Entry
 
 
 class QuotaDevices:
-    """From the watch caches, which are given by the prefixes of their keys."""
+    """Reads them from the watch caches, which are given by key prefix."""
 
     def __init__(self, caches: Mapping[str, ResourceCache]) -> None:
         self._pods, self.claims, self._classes = (
@@ -23,7 +23,7 @@ class QuotaDevices:
 
     @property
     def counted(self) -> tuple[ResourceCache, ...]:
-        """Of all that counts for extended resources."""
+        """The caches of the resources that count towards extended resources."""
         return (self._pods, self.claims) if len(self._classes) else (self._pods,)
 
     def beside(self, namespace: str) -> Beside | None:

@@ -1,9 +1,8 @@
-"""ResourceQuota: the usage is part of the transaction that stores what is used.
+"""Enforces ResourceQuotas by updating the usage in the same transaction as the object.
 
-So no object is stored that a quota does not count, none is counted that is not stored, what is
-deleted is free at once, and two writers, of one server or of several, cannot both have what is
-left. Usage is kept in the quota's status; it is counted anew from the watch cache where it is
-missing or seems to be used up.
+Every stored object is therefore counted, a deletion frees its usage immediately, and two writers
+cannot both take what is left, even on different servers. Usage is kept in the quota's status. It is
+recounted from the watch cache if it is missing or appears exhausted.
 """
 
 from __future__ import annotations
@@ -46,9 +45,11 @@ _FREE = contextlib.nullcontext(NOTHING)
 
 
 class Quotas:
-    """`cache`: of quotas; while it knows of none in a namespace, writes there cost nothing more.
-    `enabled`: whether anything is counted at all; `limited`: what needs a quota to be created;
-    `devices`: without them, claims count for no extended resources."""
+    """Charges writes to quotas. Writes in a namespace without a quota in `cache` cost nothing.
+
+    `enabled` turns counting on. `limited` lists what needs a covering quota. Without `devices`,
+    claims use no extended resources.
+    """
 
     def __init__(
         self,
@@ -67,9 +68,9 @@ class Quotas:
     def charge(
         self, resource: Resource, new: Object | None, old: Object | None, cache: ResourceCache
     ) -> contextlib.AbstractAsyncContextManager[Charge]:
-        """For a write; `new` is None if it removes the object, `old` if it creates it.
+        """Charge a write. `new` is None for a deletion, and `old` is None for a creation.
 
-        `cache` holds the objects of the resource. 403 if there is not enough left.
+        `cache` holds the objects of the resource. Raises 403 if a quota would be exceeded.
         """
         if not self._limited and (not self._enabled or not len(self._cache)):
             return _FREE
@@ -114,7 +115,7 @@ class Quotas:
         write = self._with_devices(write)
         for kv in found.kvs:
             if write.key == kv.key:
-                continue  # a quota that counts itself goes with its usage
+                continue  # a deleted quota need not update its own usage
             if offload.is_large(kv.value):
                 offload.mark_large()
             changed = await self._count(write, kv.value, found.revision, cache)
@@ -124,8 +125,11 @@ class Quotas:
         return charge
 
     def _with_devices(self, write: _Write) -> _Write:
-        """What a claim has had as the extended resources of a pod cannot be told when it goes: the
-        pod may have gone first. The quota's controller gives that back."""
+        """Add the state that a claim's extended resources depend on.
+
+        It is omitted when a pod's claim is deleted, because the pod may already be gone. The quota
+        controller then releases that usage.
+        """
         if self._devices is None or write.resource.group_resource != quota.CLAIMS:
             return write
         if write.new is None and quota.is_for_pod(write.obj):
@@ -256,7 +260,7 @@ def _parsed(amounts: dict[str, Any] | None) -> Amounts:
 def _usage_in(
     found: Object, resource: Resource, entries: Iterable[Entry], beside: Beside | None
 ) -> Iterator[tuple[str, int]]:
-    """What each object counts for that is in the cache and counted by the quota."""
+    """Yield the usage of each cached object that the quota counts."""
     for entry in entries:
         obj = entry.decode()
         if quota.counts(found, resource, obj):
@@ -291,5 +295,5 @@ def _refuse_exceeding(
 
 
 def _text(nano: int, found: Object, name: str) -> str:
-    """In the notation of the limit: binary where that is."""
+    """Format an amount in the notation of its limit, binary or decimal."""
     return quantity.format(nano, binary=str(found["spec"]["hard"][name]).endswith("i"))

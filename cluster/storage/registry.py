@@ -78,8 +78,10 @@ class Stored(NamedTuple):
 
 
 class Written(NamedTuple):
-    """The outcome of a write. `removed`: the object is gone now; `data` is its last state.
-    `revision`: of the transaction that wrote it, or of the object that is as wanted already."""
+    """The outcome of a write. If `removed` is set, `data` is the deleted object's last state.
+
+    `revision` is that of the transaction, or of the existing object if nothing changed.
+    """
 
     data: bytes
     created: bool = False
@@ -88,7 +90,7 @@ class Written(NamedTuple):
 
     @property
     def obj(self) -> Object:
-        """Decoded on demand: most answers are the bytes as they are."""
+        """Decode the object. Most responses use the bytes directly."""
         return encoding.decode(self.data)
 
 
@@ -140,7 +142,7 @@ class Registry:
         self._gated = gated_fields.disabled(resource.kind, env.feature_gates) if is_built_in else []
 
     def fenced(self, fence: Fence) -> Registry:
-        """The same for a leader's writes: each is refused once the leader's term is over."""
+        """Return a registry whose writes are rejected once the leader's term has ended."""
         registry = copy.copy(self)
         registry._store = cast(Store, FencedStore(self._env.store, fence))
         return registry
@@ -161,7 +163,7 @@ class Registry:
         if resource_version in ("", None):
             try:
                 await self._env.feed.fresh_below(self.key(namespace, name))
-            except status.ResourceVersionTooLarge:  # the cache is late
+            except status.ResourceVersionTooLarge:  # the cache lags
                 return await self._newest(namespace, name)
         elif resource_version != "0":
             await self._env.feed.reach(int(resource_version))
@@ -362,12 +364,11 @@ class Registry:
         extra: ExtraOperations = _nothing,
         leaves_old: bool = False,
     ) -> Written:
-        """Change an object; 404 if there is none, 409 if `change` insists on another version.
+        """Update an object. Raises 404 if it is missing, and 409 on a version conflict.
 
-        `leaves_old`: `change` does not touch the object that it is given, which saves a copy.
-
-        The first attempt is made on the cached version, for most writes meet no other; what
-        fails on that is tried again on the version that the store holds.
+        `leaves_old` promises that `change` does not modify its argument, which saves a copy. The
+        first attempt uses the cached version, because conflicts are rare. If it fails, the update
+        is retried with the version in the store.
         """
         change = change if leaves_old else partial(_of_copy, change)
         current = self._cached(namespace, name)
@@ -434,7 +435,7 @@ class Registry:
         self.strategy.stamp(new, old, now_s)
 
     def _check_identity(self, new: Object, old: Object) -> None:
-        """409 for another version or another incarnation than the one the client has seen."""
+        """Raise 409 if the client's resourceVersion or UID does not match."""
         wanted, had = new["metadata"], old["metadata"]
         name = had["name"]
         version = wanted.get("resourceVersion") or ANY_VERSION
@@ -462,8 +463,8 @@ class Registry:
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
         data = await offload.compute(_encoded_update, new, old, len(current.stored))
         stored = await self.form.dump(data)
-        guessed = not certain and data == current.stored  # a guess is in the version shown
-        stale = isinstance(current.stored, Stale)  # written anew, though it says the same
+        guessed = not certain and data == current.stored  # a cached version is in the served form
+        stale = isinstance(current.stored, Stale)  # rewrite it with the current encryption key
         if (guessed or stored == current.stored) and not finished and not stale:
             if not certain:
                 return None
@@ -496,8 +497,11 @@ class Registry:
     # -- deleting ----------------------------------------------------------------------------
 
     async def delete(self, namespace: str, name: str, options: DeleteOptions) -> Written:
-        """Begin or finish the deletion of an object. As an update, it is decided on the cached
-        version first; whatever says that there is nothing to do is asked of the store."""
+        """Begin or finish the deletion of an object.
+
+        Like an update, it first tries the cached version. A result of "nothing to do" is confirmed
+        with the store.
+        """
         current = self._cached(namespace, name)
         certain = current is None
         for _ in range(WRITE_ATTEMPTS):

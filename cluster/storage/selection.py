@@ -95,7 +95,7 @@ class Selection:
         return True
 
     def chosen(self, changes: Iterable[Change]) -> list[tuple[EventType, Change]]:
-        """Those that concern the selection, and how."""
+        """Return the changes that affect the selection, each with its event type."""
         found = ((self.classify(change), change) for change in changes)
         return [(type_, change) for type_, change in found if type_ is not None]
 

@@ -1,7 +1,7 @@
-"""From which networks Services get their addresses: the ServiceCIDRs that are ready (pure).
+"""Selects the networks for Service addresses: the ServiceCIDRs that are ready (pure).
 
-The server's own networks, one of each IP family, are there from the start, as the ServiceCIDR
-`kubernetes`; others come and go. One that is being deleted gives out no more addresses.
+The server's own networks, one per IP family, always exist as the ServiceCIDR `kubernetes`. Others
+can be added and removed. No addresses are allocated from one that is being deleted.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def networks(own: Network, objects: Iterable[Object]) -> Sequence[Network]:
-    """Those that give out addresses of the IP family of `own`, one of the server's."""
+    """Return the usable networks in the IP family of `own`, which is one of the server's."""
     found = {own}
     for obj in objects:
         mine = [_parsed(text) for text in obj["spec"].get("cidrs") or ()]

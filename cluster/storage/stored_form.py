@@ -1,7 +1,7 @@
-"""How the objects of one version of a resource are kept in the store.
+"""Converts between the served and the stored version of a resource.
 
-Built-in resources are kept as they are served. Versions of a custom resource share one key each
-object, in the resource's storage version: they override what is here.
+This base class stores objects as they are served. Custom resources override it, because all their
+versions share one key per object, in the storage version.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ class StoredForm:
         return stored
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:
-        """All of them in this version. Raises ApiError if they cannot be converted."""
+        """Convert stored objects to this version. Raises ApiError if conversion fails."""
         return list(stored)
 
     async def dump(self, data: bytes) -> bytes:
-        """What is to be stored of an object in this version."""
+        """Convert an object in this version to its stored form."""
         return data
 
 

@@ -22,7 +22,7 @@ from cluster.storage.stored_form import StoredForm
 from raftstore.errors import StoreError
 
 MAX_WAITING = 10_000
-"""Changes kept while the webhook does not answer; beyond these everything is read anew."""
+"""Maximum number of changes buffered for the webhook. Beyond it, everything is reloaded."""
 BATCH = 500
 RETRY_S = (0.1, 5.0)
 
@@ -82,7 +82,7 @@ class VersionFeed:
 
     def _wait(self, key: str, stored: bytes | None, revision: int) -> None:
         if self._anew and not self._from:
-            return  # the reading that is to come will see it
+            return  # the pending reload will include it
         self._waiting.append((key, stored, revision))
         if len(self._waiting) > MAX_WAITING:
             self._waiting.clear()
@@ -109,7 +109,7 @@ class VersionFeed:
                 self._wake()
 
     async def _reload(self) -> None:
-        """What changes after the reading has begun waits, and is applied to what was read."""
+        """Reload all objects. Changes during the read are buffered and applied afterwards."""
         self._from = 1
         try:
             stored, revision = await self._read()
@@ -119,7 +119,7 @@ class VersionFeed:
             self._waiting.clear()
             raise
         if not self._from:
-            return  # too much has happened meanwhile
+            return  # the buffer overflowed meanwhile
         self._from, self._anew = 0, False
         while self._waiting and self._waiting[0][2] <= revision:
             self._waiting.popleft()
@@ -132,7 +132,7 @@ class VersionFeed:
         converted = iter(loaded)
         for key, stored, revision in batch:
             if not self._waiting or self._waiting[0] != (key, stored, revision):
-                return  # everything is read anew
+                return  # a reload is pending
             self._waiting.popleft()
             if stored is None:
                 self._cache.delete(key, revision)

@@ -1,10 +1,8 @@
-"""Watches on a cache: cursors into its shared window of changes, never queues of their own.
+"""Watches on a cache. Each is a cursor into the shared window of changes, without a queue.
 
-A watcher that cannot keep up costs nothing: it just stays behind. When the window has moved past
-its cursor it has missed something, so it is ended with 410 and its client lists again.
-
-Watchers at the same place that select the same share a batch: it is chosen and framed once, and
-all that is left to do for each of them is to write bytes.
+A slow watcher uses no extra memory; it only falls behind. If the window moves past its cursor, the
+watch ends with 410 and the client lists again. Watchers with the same position and selection share
+a batch, which is filtered and encoded once.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ if TYPE_CHECKING:
 
 Make = Callable[[str, bytes], bytes]
 MAX_BATCH = 64
-"""Changes looked at in one go, so that one watcher does not hold up the others."""
+"""Changes processed at a time, so that one watcher does not delay the others."""
 PIECE_BYTES = 1024 * 1024
 T = TypeVar("T")
 

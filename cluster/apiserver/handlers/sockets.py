@@ -1,4 +1,4 @@
-"""WebSockets in place of answers that go on: the handshake, and leaving when the client leaves."""
+"""Serves streamed responses over WebSockets: the handshake, and cleanup when the client leaves."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from cluster.streaming.websocket import HandshakeRefused, WebSocket
 
 
 def accept(request: Request, protocols: Sequence[str]) -> tuple[Link, str]:
-    """The upgraded connection and the subprotocol, "" if the client named none. 400 if it cannot
-    be; raises ConnectionError."""
+    """Upgrade the connection, and return it with the subprotocol ("" if none was requested).
+
+    Raises ApiError (400) for an invalid handshake, and ConnectionError.
+    """
     try:
         protocol = websocket.negotiate(request.headers, protocols)
         headers = websocket.accept_headers(request.headers, protocol)
@@ -28,7 +30,7 @@ def accept(request: Request, protocols: Sequence[str]) -> tuple[Link, str]:
 
 
 async def while_open(socket: WebSocket, link: Link, work: Coroutine[Any, Any, None]) -> None:
-    """Until the work is done or the client has left; then the connection is closed."""
+    """Run `work` until it finishes or the client disconnects, then close the connection."""
     try:
         async with alongside(work, _until_closed(socket)) as both:
             await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,4 @@
-"""POST serviceaccounts/NAME/token: a token for a service account, perhaps bound to an object."""
+"""POST serviceaccounts/NAME/token: issues a token, optionally bound to an object."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from cluster.storage import offload
 
 KIND = "TokenRequest.authentication.k8s.io"
 ISSUED_ID = "authentication.kubernetes.io/issued-credential-id"
-"""Annotation of the audit event: the tokens that are used later tell the same id."""
+"""Audit annotation. Later requests that use the token are logged with the same ID."""
 MIN_S, MAX_S, DEFAULT_S = 600, 1 << 32, 3600
 BOUND = {("v1", "Pod"): "v1/pods", ("v1", "Secret"): "v1/secrets", ("v1", "Node"): "v1/nodes"}
 
 
 async def request(call: Call) -> Response:
-    """201 with the TokenRequest, its status filled in."""
+    """Respond with 201 and the TokenRequest, including its status."""
     asked = await offload.compute(
         bodies.read, call.request, "authentication.k8s.io/v1", "TokenRequest"
     )
@@ -56,7 +56,7 @@ async def request(call: Call) -> Response:
 
 
 def _shorten(call: Call, spec: Object) -> None:
-    """Who signs the token may not let it live that long."""
+    """Limit the requested lifetime to the signer's maximum."""
     asked_s, longest_s = spec["expirationSeconds"], call.context.issuer.signer.longest_s
     if asked_s > longest_s:
         spec["expirationSeconds"] = int(longest_s)
@@ -81,7 +81,7 @@ def _refuse(name: str, field: str, value: str, text: str) -> NoReturn:
 
 
 def _check_uid(asked: Object, account: Object) -> None:
-    """A token may be asked for one account of that name, and no later one."""
+    """If the request names a UID, require that the service account still has that UID."""
     uid = account["metadata"]["uid"]
     if asked.setdefault("uid", uid) != uid:
         text = f"the UID in the token request ({asked['uid']}) does not match the UID of the "
@@ -91,7 +91,7 @@ def _check_uid(asked: Object, account: Object) -> None:
 async def _binding(
     call: Call, account: Object, ref: Object | None
 ) -> tuple[Binding | None, Binding | None]:
-    """(what the token is bound to, the node of the pod that it is bound to)."""
+    """Return the object that the token is bound to and, for a pod, its node."""
     if not ref:
         return None, None
     kind, name = str(ref.get("kind")), str(ref.get("name"))
@@ -115,7 +115,7 @@ async def _binding(
 
 
 async def _node_of(call: Call, account: Object, pod: Object) -> Binding | None:
-    """The pod's node; 400 for a pod of another service account."""
+    """Return the pod's node. Responds with 400 if the pod uses another service account."""
     spec = pod.get("spec") or {}
     own, wanted = account["metadata"]["name"], spec.get("serviceAccountName")
     if wanted != own:

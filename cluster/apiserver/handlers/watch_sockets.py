@@ -1,4 +1,4 @@
-"""WATCH over a WebSocket: an event is a message, of text in JSON and binary in protobuf."""
+"""Watches over a WebSocket. Each event is one message: text for JSON, binary for protobuf."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ from cluster.streaming.websocket import WebSocket
 
 BASE64 = "base64.binary.k8s.io"
 HELD_BYTES = 256 * 1024
-"""More than this is not asked from the cache before the client has read some of it."""
+"""Reading from the cache pauses while this much is waiting for the client."""
 PREFIX_BYTES = 4
-"""Of an event's length, before each one in protobuf; a message needs none."""
+"""Size of the length prefix of a protobuf event. WebSocket messages omit it."""
 
 
 async def serve(request: Request, run: Callable[[Stream], Awaitable[None]], binary: bool) -> None:
-    """Have `run` write to the socket until it is done or the client leaves. 400 for a bad
-    handshake; raises ConnectionError."""
+    """Let `run` write to the socket until it finishes or the client disconnects.
+
+    Raises ApiError (400) for an invalid handshake, and ConnectionError.
+    """
     link, protocol = sockets.accept(request, (BASE64,))
     socket = WebSocket(link)
     stream = SocketStream(socket, link.abort, _Form(binary, protocol == BASE64))
@@ -32,7 +34,7 @@ async def serve(request: Request, run: Callable[[Stream], Awaitable[None]], bina
 
 
 class _Form:
-    """How a message looks."""
+    """The encoding of messages."""
 
     def __init__(self, binary: bool, encoded: bool) -> None:
         self._binary, self._encoded = binary, encoded
@@ -48,7 +50,7 @@ class _Form:
 
 
 class SocketStream:
-    """A `messages.Stream`: what is framed as chunks for all watchers is sent as messages."""
+    """A `messages.Stream` that converts the shared HTTP chunks to WebSocket messages."""
 
     def __init__(self, socket: WebSocket, abort: Callable[[], None], form: _Form) -> None:
         self._socket, self._form = socket, form
@@ -62,7 +64,7 @@ class SocketStream:
         self._idle.set()
 
     async def follow(self, run: Callable[[Stream], Awaitable[None]]) -> None:
-        """Send what `run` writes; all of it, once that has ended. Raises ConnectionError."""
+        """Send everything that `run` writes, and flush when it returns. Raises ConnectionError."""
         async with alongside(self._send(), run(self)) as [sending, writing]:
             try:
                 await asyncio.wait([sending, writing], return_when=asyncio.FIRST_COMPLETED)
@@ -86,7 +88,7 @@ class SocketStream:
                 callback()
 
     def end(self) -> None:
-        """Nobody reads any more."""
+        """Mark the stream as closed."""
         if not self.closed.done():
             self.closed.set_result(None)
 
@@ -117,7 +119,7 @@ class SocketStream:
 
 
 def unframed(framed: bytes) -> Iterator[bytes]:
-    """What `messages.chunk` was given, piece by piece."""
+    """Yield the payloads of chunks that were framed by `messages.chunk`."""
     start = 0
     while start < len(framed):
         end = framed.index(b"\r\n", start)

@@ -1,4 +1,4 @@
-"""WATCH: a stream of events from a revision on, framed once for all watchers."""
+"""Watch requests: streams events from a revision. Each event is framed once for all watchers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from cluster.storage.watcher import Batch, Watcher, pieces
 from cluster.streaming import websocket
 
 TIMEOUT_S = (1800.0, 3600.0)
-"""A watch without timeoutSeconds ends at a random time between, so that clients spread."""
+"""Range of the random timeout without timeoutSeconds. It spreads out reconnects."""
 BOOKMARK_S = 60.0
 BOOKMARK_BEFORE_END_S = 2.0
 DRAINED_WITHIN_S = 1.5
@@ -34,7 +34,7 @@ INLINE_BYTES = 32 * 1024
 
 
 async def watch(call: Call) -> None:
-    """Answer with events until the client goes, its time is up, or it has fallen behind."""
+    """Stream events until the client disconnects, the watch times out or it falls behind."""
     plan = await _plan(call)
     watches, metrics = call.context.watches, call.context.metrics
     watches.add(plan)
@@ -61,7 +61,7 @@ def _headers(encoder: ResponseEncoder) -> dict[str, str]:
 
 
 async def _plan(call: Call) -> Session:
-    """Check the options and wait for the revision: after this, nothing can be refused."""
+    """Validate the options and wait for the revision. No error status can be sent afterwards."""
     request = call.request
     encoder = call.encoder()
     version = request.parameter("resourceVersion")
@@ -88,7 +88,7 @@ async def _plan(call: Call) -> Session:
 
 
 def _initial_events(call: Call) -> bool | None:
-    """sendInitialEvents; None if it is not given. 422 where it may not be."""
+    """Return sendInitialEvents, or None if unset. Responds with 422 where it is not allowed."""
     request = call.request
     name, match = parameters.INITIAL_EVENTS, request.parameter("resourceVersionMatch")
     if not request.parameter(name):
@@ -136,7 +136,7 @@ class Session:
         self._error: ApiError | None = None
         self._encoding = False
         self._form: Hashable = None
-        """Of every event but the first; None before that."""
+        """The frame format of all events after the first. None until the first was sent."""
         self._ended = asyncio.Event()
         self._stream: Stream | None = None
         self.watcher: Watcher | None = None
@@ -188,11 +188,11 @@ class Session:
     # -- called by faults --------------------------------------------------------------------
 
     def cut(self) -> None:
-        """End the answer now, as it may end at any time."""
+        """End the response now. The API allows a watch to end at any time."""
         self._ended.set()
 
     def hold(self) -> None:
-        """Send no events until `release` is called as often."""
+        """Withhold events until a matching call of `release`."""
         self._holds += 1
 
     def release(self) -> None:
@@ -201,7 +201,7 @@ class Session:
 
     @property
     def behind(self) -> bool:
-        """Whether something has happened that its client has not been told."""
+        """Whether there are events that the client has not been sent yet."""
         return self.watcher is not None and not self.watcher.caught_up
 
     # -- the life of the stream --------------------------------------------------------------
@@ -216,7 +216,7 @@ class Session:
         finally:
             if self.watcher is not None:
                 self.watcher.close()
-                self.watcher = None  # they know each other: a cycle holds the connection
+                self.watcher = None  # a reference cycle would keep the connection
         if self._error is not None:
             await self._say_why(stream, self._error)
 
@@ -245,7 +245,7 @@ class Session:
         return b"".join(frames)
 
     async def _last(self) -> None:
-        """Wait for whatever ends the watch, with bookmarks on the way."""
+        """Wait until the watch ends, and send bookmarks in the meantime."""
         assert self._stream is not None
         clock = self.call.context.seams.clock
         end_s = clock.now() + self._timeout_s()
@@ -260,7 +260,7 @@ class Session:
                     self._mark()
 
     async def _drained(self) -> None:
-        """The server is about to stop: watches end in turn, not to begin elsewhere all at once."""
+        """During shutdown, wait for a random time so that clients do not all reconnect at once."""
         context = self.call.context
         await context.draining.wait()
         await context.seams.clock.sleep(context.seams.randomness.uniform(0, DRAINED_WITHIN_S))
@@ -270,13 +270,13 @@ class Session:
         return asked_s or self.call.context.seams.randomness.uniform(*TIMEOUT_S)
 
     def _next_mark_s(self, left_s: float) -> float:
-        """Every minute, and once more shortly before the end."""
+        """Return the time to the next bookmark: every minute, and shortly before the timeout."""
         if left_s <= BOOKMARK_BEFORE_END_S:
             return left_s
         return min(BOOKMARK_S, left_s - BOOKMARK_BEFORE_END_S)
 
     def _mark(self) -> None:
-        """A bookmark says that nothing up to its revision is missing, so only if that is so."""
+        """Send a bookmark, but only if the client has received every event up to its revision."""
         assert self._stream is not None
         watcher = self.watcher
         if self._bookmarks and watcher is not None:
@@ -286,7 +286,7 @@ class Session:
             self._stream.write_chunks(self.encoder.bookmark(revision))
 
     async def _say_why(self, stream: Stream, error: status.ApiError) -> None:
-        """Tell why it ends; a client that does not read is dropped instead of waited for."""
+        """Send the final error event. Disconnect a client that does not read it in time."""
         stream.write_chunks(self.encoder.error(error))
         try:
             async with timeout(self.call.context.seams.clock, STUCK_S):

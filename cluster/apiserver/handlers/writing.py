@@ -12,7 +12,7 @@ from cluster.storage import encoding, offload
 
 
 async def create(call: Call) -> Response:
-    """Store a new object: 201 with it as it is stored."""
+    """Store a new object. Responds with 201 and the stored object."""
     encoder = call.encoder()
     obj = await call.read_body()
     place(call, obj)
@@ -25,7 +25,7 @@ async def create(call: Call) -> Response:
 
 
 async def update(call: Call) -> Response:
-    """Replace an object, or its status; a few resources may be created this way."""
+    """Replace an object or its status. A few resources can also be created with PUT."""
     encoder = call.encoder()
     obj = await call.read_body()
     place(call, obj)
@@ -44,7 +44,7 @@ async def update(call: Call) -> Response:
 
 
 async def replaced(call: Call, obj: Object, old: Object) -> Object:
-    """A copy of the wanted object, admitted; a retry starts from the client's own again."""
+    """Return an admitted copy of the request's object. The original is kept for retries."""
     new = await offload.compute(encoding.copied, obj)
     await offload.compute(field_managers.track, call, new, old)
     await call.admit("update", new, old)
@@ -58,7 +58,7 @@ def _may_create(call: Call, obj: Object) -> bool:
 
 
 def place(call: Call, obj: Object) -> None:
-    """Put the namespace of the path into the object; 400 if it names another."""
+    """Set the object's namespace from the path. Responds with 400 if they conflict."""
     metadata = obj["metadata"]
     if not call.resource.namespaced:
         metadata.pop("namespace", None)

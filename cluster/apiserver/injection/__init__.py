@@ -1,4 +1,5 @@
-"""Faults that a running API server is given for a while, felt by chosen clients only.
+"""Temporary faults in a running API server that affect selected clients only.
 
-Each stays within what a kube-apiserver may do to its clients, so whatever breaks is the client's.
+Each fault is behaviour that kube-apiserver is allowed to show, so any resulting failure is a bug in
+the client.
 """

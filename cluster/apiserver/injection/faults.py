@@ -1,4 +1,4 @@
-"""Carries out API faults in a running server: the rules in force, and what they do."""
+"""Applies the active API fault rules to requests."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ HELD_BACK = "watches with events held back"
 
 
 class ApiFaults:
-    """Stands before the handlers of one server while it has rules."""
+    """Intercepts the requests of one server while any rule is active."""
 
     def __init__(self, app: App, context: Context) -> None:
         self._app, self._context = app, context
@@ -34,7 +34,7 @@ class ApiFaults:
         self._faults: list[Fault] = []
 
     def begin(self, injection: Injection) -> Callable[[], None]:
-        """Raises ActorError for settings that cannot be."""
+        """Activate a fault. Raises ActorError if its settings are invalid."""
         try:
             rule = rules.read(injection.settings)
         except ValueError as error:
@@ -67,7 +67,7 @@ class ApiFaults:
 
 
 class Fault:
-    """One rule in force."""
+    """One active rule."""
 
     def __init__(self, rule: Rule, context: Context, observed: Evidence) -> None:
         self._rule, self._context, self._observed = rule, context, observed
@@ -139,7 +139,7 @@ class Fault:
         return await handler(call)
 
     async def _stop(self, handler: Handler, call: Call) -> Response | None:
-        """Nothing more is heard by the client that has done its last write."""
+        """Count the client's successful writes, and stop responding after the chosen one."""
         answer = await handler(call)
         if answer is None or answer.status >= 400:
             return answer
@@ -155,7 +155,7 @@ class Fault:
         raise status.service_unavailable("this client was stopped for a while")
 
     def _look_back(self, call: Call) -> None:
-        """Only lists that take what a cache has: all others are promised to be newer."""
+        """Serve an old revision for lists with resourceVersion=0. Other lists must be current."""
         query = call.request.query
         if query.get("resourceVersion") == ["0"] and not query.get("continue"):
             query["resourceVersion"] = [str(self._revision)]
@@ -170,6 +170,6 @@ def _error(rule: Rule) -> ApiError:
 
 
 def _hang_up(call: Call) -> None:
-    """Close the connection without an answer."""
-    opener: Any = call.request.open_stream  # a method of the connection, where nothing streams
+    """Close the connection without a response."""
+    opener: Any = call.request.open_stream  # a bound method of the connection
     cast(HttpConnection, opener.__self__).hang_up()

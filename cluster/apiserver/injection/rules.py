@@ -1,4 +1,4 @@
-"""Which requests a fault is for, and what happens to them (pure)."""
+"""Rules that select the requests of an API fault and define its effect (pure)."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ REASONS = {
 
 @dataclass(frozen=True)
 class Requests:
-    """What is not given fits all. Texts are patterns: `system:*`.
+    """Selects requests. An unset field matches everything, and strings are globs: `system:*`.
 
-    `resources` are named as by kubectl: "pods", "deployments.apps", "pods/status".
+    `resources` uses kubectl's names: "pods", "deployments.apps", "pods/status".
     """
 
     user: str = "*"
@@ -54,16 +54,17 @@ class Requests:
 
 
 def resource_name(target: Target) -> str:
-    """`pods`, `deployments.apps`, `pods/status`."""
+    """Return a name such as `pods`, `deployments.apps` or `pods/status`."""
     name = f"{target.plural}.{target.group}" if target.group else target.plural
     return f"{name}/{target.subresource}" if target.subresource else name
 
 
 @dataclass(frozen=True)
 class Rule:
-    """`share` of the requests meet the effect. `revision`: of the old state; 0: that of now.
+    """Applies `effect` to the fraction `share` of the selected requests.
 
-    `number`: the write after which a client is stopped, counted from 1.
+    `revision` is the revision of the old state, or 0 for the current one. `number` is the write
+    after which a client is stopped, counted from 1.
     """
 
     effect: str
@@ -76,7 +77,7 @@ class Rule:
     number: int = 1
 
     def concerns(self, verb: str) -> bool:
-        """Whether a real server could do this to a request with this verb."""
+        """Return whether a real server could show this effect for the verb."""
         if self.effect == ERROR and self.code == 409:
             return verb in CAN_CONFLICT
         if self.effect == OLD_STATE:
@@ -85,7 +86,7 @@ class Rule:
 
 
 def read(settings: Mapping[str, Any]) -> Rule:
-    """Raises ValueError for what cannot be."""
+    """Parse a rule. Raises ValueError if it is invalid."""
     try:
         rule = Rule(**{**settings, "requests": Requests(**settings.get("requests", {}))})
     except TypeError as error:

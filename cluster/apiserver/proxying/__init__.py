@@ -1,5 +1,4 @@
-"""Passing requests on to kubelets, pods and Services: whole answers, streams, other protocols.
+"""Proxies HTTP requests, streams and upgraded connections to kubelets, pods and Services.
 
-Belongs here: HTTP from one connection to another. Does not belong here: who may ask, and where a
-name leads (`handlers.connecting`, `handlers.proxying`).
+Authorization and the resolution of names are in `handlers.connecting` and `handlers.proxying`.
 """

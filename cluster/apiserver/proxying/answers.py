@@ -1,4 +1,4 @@
-"""The answer of a backend: passed on as it comes, or the connection is."""
+"""Relays a backend's response, or an upgraded connection, to the client."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from cluster.http.messages import Request, Response
 from cluster.streaming.link import relay
 
 WHOLE_BYTES = 64 * 1024
-"""Answers up to this size are read before they are sent, so that they keep their length."""
+"""Responses up to this size are buffered so that they keep their Content-Length."""
 
 
 class BackendError(Exception):
-    """The backend could not be reached, or broke off before its answer."""
+    """The backend was unreachable, or closed the connection before it had responded."""
 
 
 async def pass_on(
@@ -29,10 +29,11 @@ async def pass_on(
     prefix: str = "",
     host: str = "",
 ) -> Response | None:
-    """What `head` has told of an answer, and what follows; closes nothing.
+    """Relay a response whose head has been read. The connection is left open.
 
-    None: it has been streamed, or another protocol has come and gone. `prefix` and `host`: see
-    `messages.answer_headers`. Raises BackendError as long as nothing has been answered.
+    Returns None if the response was streamed or the connection was upgraded. For `prefix` and
+    `host`, see `messages.answer_headers`. Raises BackendError only if nothing has been sent to the
+    client.
     """
     if status == SWITCHING:
         await _switch(request, connection, answered)
@@ -58,16 +59,16 @@ async def pass_on(
 
 
 async def _switch(request: Request, connection: Connection, answered: Mapping[str, str]) -> None:
-    """From here on only bytes are carried, until either side ends."""
+    """Relay raw bytes until either side closes the connection."""
     headers = {"Connection": "Upgrade", "Upgrade": answered.get("upgrade", "")}
     headers |= messages.answer_headers(answered, "", "")
     assert request.take_over is not None
-    with contextlib.suppress(ConnectionError):  # the client has gone meanwhile
+    with contextlib.suppress(ConnectionError):  # the client has disconnected
         await relay(request.take_over(headers), connection.upgraded())
 
 
 async def _read(connection: Connection, most_bytes: int) -> bytes:
-    """The whole body, or its beginning if it is longer than that."""
+    """Read the whole body, or only its start if it exceeds `most_bytes`."""
     body = b""
     try:
         while len(body) <= most_bytes and most_bytes and (piece := await connection.chunk()):
@@ -84,7 +85,7 @@ async def _stream(
     headers: Mapping[str, str],
     begun: bytes,
 ) -> None:
-    """`begun`: what has been read of the body already."""
+    """Stream the body to the client. `begun` is the part that was already read."""
     stream = request.open_stream(status, headers)
 
     def client_left(_: asyncio.Future[None]) -> None:
@@ -97,6 +98,6 @@ async def _stream(
             stream.write(piece)
             await stream.drain()
     except (ConnectionLost, ConnectionError):
-        stream.abort()  # a clean end of the chunks would say that this was all
+        stream.abort()  # a final chunk would hide the truncation
     finally:
         stream.closed.remove_done_callback(client_left)

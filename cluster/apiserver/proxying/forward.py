@@ -1,4 +1,4 @@
-"""One request to a backend, on a connection of its own."""
+"""Forwards one request to a backend over a new connection."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ UPGRADE_TIMEOUT_S = 30.0
 
 @dataclass(frozen=True)
 class Backend:
-    """`prefix`: our path to the backend's root, for redirects; "" to leave them alone."""
+    """A backend. Redirects are rewritten to our path `prefix`, unless it is empty."""
 
     host: str
     port: int
@@ -36,9 +36,9 @@ class Backend:
 
 
 async def forward(seams: Seams, request: Request, backend: Backend, target: str) -> Response | None:
-    """The answer; None: it has been streamed, or another protocol has come and gone.
+    """Return the response, or None if it was streamed or the connection was upgraded.
 
-    Raises BackendError as long as nothing has been answered.
+    Raises BackendError only if nothing has been sent to the client.
     """
     connection = await _dial(seams, backend)
     try:
@@ -72,7 +72,7 @@ async def _dial(seams: Seams, backend: Backend) -> Connection:
 def _send(
     request: Request, connection: Connection, backend: Backend, target: str
 ) -> list[Coroutine[Any, Any, None]]:
-    """The request; what sends its body while that arrives, if it does."""
+    """Send the request. Return a coroutine that forwards the body, if the body is streamed."""
     headers = messages.request_headers(request, backend.address)
     body = request.body_stream
     length = request.headers.get("content-length", "")
@@ -89,7 +89,7 @@ def _send(
 
 
 async def _send_body(body: Incoming, connection: Connection, *, chunked: bool) -> None:
-    """A backend that wants no more has its reasons, and answers; a client that goes ends it."""
+    """Forward the body until it is complete, the backend stops reading or the client leaves."""
     try:
         while data := await body.read():
             await connection.write(chunk(data) if chunked else data)
@@ -104,7 +104,7 @@ async def _send_body(body: Incoming, connection: Connection, *, chunked: bool) -
 async def _head(
     seams: Seams, request: Request, connection: Connection, limit_s: float | None
 ) -> tuple[int, dict[str, str]]:
-    """Waited for as long as the client does, unless there is a limit."""
+    """Wait for the response head until the client disconnects or `limit_s` has passed."""
     limits = [] if limit_s is None else [seams.clock.sleep(limit_s)]
     left = [] if request.closed is None else [request.closed]
     async with alongside(connection.head()) as [answer], alongside(*limits) as over:

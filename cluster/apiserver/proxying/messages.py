@@ -1,4 +1,4 @@
-"""What is sent on of a request, and back of an answer (pure)."""
+"""Filters and rewrites the headers of proxied requests and responses (pure)."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ _CORS = frozenset(
     {"access-control-allow-credentials", "access-control-allow-headers",
      "access-control-allow-methods", "access-control-allow-origin"}
 )  # fmt: skip
-"""Whom a backend lets read its pages does not hold for our address."""
+"""A backend's CORS policy must not apply to the API server's origin."""
 _OURS = frozenset({"host", "content-length", "authorization", "expect"})
 _SPOKEN_FOR = ("x-remote-", "impersonate-", "x-forwarded-")
-"""Who asks was found out here, and is nobody else's business."""
+"""Identity headers, which are not forwarded to backends."""
 
 
 def upgrade_of(headers: Mapping[str, str]) -> str:
-    """The protocol that a request, or an answer, changes to; "" for none."""
+    """Return the protocol that a request or response upgrades to, or ""."""
     connection = headers.get("connection", "").lower()
     return headers.get("upgrade", "") if "upgrade" in connection else ""
 
 
 def request_headers(request: Request, host: str) -> dict[str, str]:
-    """Of the request that is sent on; its length is the caller's matter."""
+    """Return the headers to forward. The caller adds the length."""
     kept = {
         name: text
         for name, text in request.headers.items()
@@ -46,15 +46,17 @@ def request_headers(request: Request, host: str) -> dict[str, str]:
 
 
 def encode_request(method: str, target: str, headers: Mapping[str, str]) -> bytes:
-    """Line breaks in values become blanks: they may quote input."""
+    """Encode the request head. Line breaks in values become spaces to prevent header injection."""
     lines = [f"{method} {target} HTTP/1.1"]
     lines += [f"{n}: {v}".replace("\r", " ").replace("\n", " ") for n, v in headers.items()]
     return ("\r\n".join(lines) + "\r\n\r\n").encode("utf-8", "replace")
 
 
 def answer_headers(headers: Mapping[str, str], prefix: str, host: str) -> dict[str, str]:
-    """Of the answer that is passed back. Redirects within the backend lead through us again:
-    `prefix` is our path to its root."""
+    """Return the response headers for the client.
+
+    Redirects within the backend are rewritten to go through `prefix`, our path to its root.
+    """
     left_out = HOP_BY_HOP | {"content-length", "content-type", "date"}
     left_out |= _CORS if prefix else frozenset()
     kept = {_title(name): text for name, text in headers.items() if name not in left_out}
@@ -64,7 +66,7 @@ def answer_headers(headers: Mapping[str, str], prefix: str, host: str) -> dict[s
 
 
 def through(link: str, prefix: str, host: str) -> str:
-    """A link within the backend at `host`, as it leads there from outside."""
+    """Rewrite a link within the backend at `host` so that it goes through the proxy."""
     try:
         parts = urlsplit(link)
     except ValueError:

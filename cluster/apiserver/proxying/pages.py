@@ -1,4 +1,4 @@
-"""Links in pages of a backend lead through the proxy, as those do that it redirects to (pure)."""
+"""Rewrites the links in a backend's HTML pages so that they go through the proxy (pure)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import zlib
 from collections.abc import Callable, Iterator
 
 MAX_BYTES = 1 << 20
-"""Of a page, unpacked, whose links are changed; larger ones go out as they are."""
+"""Pages that are larger after decompression are sent unchanged."""
 LINKS = {
     "a": ("href",), "applet": ("codebase",), "area": ("href",), "audio": ("src",),
     "base": ("href",), "blockquote": ("cite",), "body": ("background",), "button": ("formaction",),
@@ -19,18 +19,18 @@ LINKS = {
     "object": ("classid", "codebase", "data", "usemap"), "q": ("cite",), "script": ("src",),
     "source": ("src",), "video": ("poster", "src"),
 }  # fmt: skip
-"""Attributes that are links, by tag."""
+"""The link attributes of each tag."""
 _BEGIN = re.compile(rb"<(?:!--|[a-zA-Z])")
 _TAG = re.compile(rb"""<([a-zA-Z][^\s/>]*)(?:"[^"]*"|'[^']*'|[^"'>])*+>""")
 _ATTRIBUTE = re.compile(rb"""([\s"'/])([\w-]+)(\s*=\s*)("[^"]*"|'[^']*'|[^\s"'>]+)""")
 _TEXT_ONLY = (b"script", b"style", b"textarea", b"title")
-"""Tags that hold no others, whatever stands in them."""
+"""Tags whose content is raw text."""
 
 Rewrite = Callable[[str], str]
 
 
 def rewritten(page: bytes, encoding: str, rewrite: Rewrite) -> bytes:
-    """The page in the same content encoding; as it is where that is unknown, or it is too large."""
+    """Rewrite a page's links. It is unchanged if it is too large or its encoding is unknown."""
     plain = _unpacked(page, encoding)
     if plain is None:
         return page
@@ -62,8 +62,11 @@ def _deflate(plain: bytes) -> bytes:
 
 
 def _parts(page: bytes, rewrite: Rewrite) -> Iterator[bytes]:
-    """Tags with their links changed, and all between them. What has no end is text until the end:
-    nothing is looked at twice, whoever wrote the page."""
+    """Yield the rewritten tags and the text between them.
+
+    An unterminated construct is text up to the end of the page, so the scan is linear for any
+    input.
+    """
     lower, done = page.lower(), 0
     while (found := _BEGIN.search(page, done)) is not None:
         at = found.start()
@@ -82,13 +85,13 @@ def _parts(page: bytes, rewrite: Rewrite) -> Iterator[bytes]:
 
 
 def _comment_end(page: bytes, at: int) -> int:
-    """-1 for a comment without one, and for what is none."""
+    """Return the end of the comment at `at`, or -1 if there is no complete comment."""
     end = page.find(b"-->", at + 4) if page.startswith(b"<!--", at) else -1
     return end + 3 if end >= 0 else -1
 
 
 def _linked(text: bytes, tag: re.Match[bytes], names: tuple[str, ...], rewrite: Rewrite) -> bytes:
-    """`text`: the tag and, of some, what it holds."""
+    """Rewrite the links in `text`, which is a tag and, for raw text tags, its content."""
 
     def attribute(found: re.Match[bytes]) -> bytes:
         before, name, equals, value = found.groups()

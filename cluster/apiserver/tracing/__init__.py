@@ -1,1 +1,1 @@
-"""Traces of requests (OpenTelemetry): who asked whom, and how long it took."""
+"""OpenTelemetry tracing of API requests."""

@@ -1,4 +1,4 @@
-"""TracingConfiguration: where spans go, and how many requests are traced."""
+"""Reads a TracingConfiguration: the collector's endpoint and the sampling rate."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Tracing(NamedTuple):
 
 
 def load(path: str) -> Tracing:
-    """From a file. Raises OSError and ValueError."""
+    """Load the file. Raises OSError or ValueError."""
     data = Path(path).read_bytes()
     document = config_files.of_kind(data, path, KIND, VERSIONS, FIELDS, closed=True)
     per_million = int(document.get("samplingRatePerMillion") or 0)

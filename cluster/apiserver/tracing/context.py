@@ -1,6 +1,6 @@
-"""The trace that a request belongs to, as the header `traceparent` tells it (W3C).
+"""The trace context of a request, from the W3C `traceparent` header.
 
-It is passed on to the webhooks that are asked for the request, whether we trace or not.
+It is propagated to the request's webhooks, even if tracing is off in this server.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _FORM = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 
 
 class TraceContext(NamedTuple):
-    """Ids in hexadecimal digits; `sampled`: whether whoever asks records it."""
+    """Hexadecimal IDs, and whether the caller records the trace."""
 
     trace_id: str
     span_id: str
@@ -28,7 +28,7 @@ _current: ContextVar[TraceContext | None] = ContextVar("trace", default=None)
 
 
 def parse(header: str) -> TraceContext | None:
-    """None for what is no valid one: it is to be ignored."""
+    """Return None for an invalid header, which must be ignored."""
     found = _FORM.fullmatch(header.strip())
     if found is None or not int(found[1], 16) or not int(found[2], 16):
         return None
@@ -36,11 +36,11 @@ def parse(header: str) -> TraceContext | None:
 
 
 def enter(context: TraceContext | None) -> None:
-    """What is asked of others from now on is part of this trace; None: of none."""
+    """Set the trace that subsequent outgoing requests belong to, or None for no trace."""
     _current.set(context)
 
 
 def headers() -> dict[str, str]:
-    """For a request to somebody else."""
+    """Return the trace headers for an outgoing request."""
     context = _current.get()
     return {} if context is None else {HEADER: str(context)}

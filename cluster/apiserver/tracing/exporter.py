@@ -1,4 +1,4 @@
-"""Sends spans to a collector, by OTLP over gRPC, as upstream without TLS."""
+"""Sends spans to a collector with OTLP over gRPC. Like upstream, it does not use TLS."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ log = logging.getLogger(__name__)
 
 EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 MOST, BATCH = 2048, 512
-"""Spans that wait, and that are sent at once: more are dropped."""
+"""Queue limit and batch size. Spans beyond the limit are dropped."""
 EVERY_S, TIMEOUT_S = 5.0, 10.0
 SERVER = 2
-"""The kind of a span that answers."""
+"""OTLP's SPAN_KIND_SERVER."""
 ERROR = 2
 
 
 class Exporter:
-    """`run` until cancelled."""
+    """Exports queued spans while `run` is running."""
 
     def __init__(self, endpoint: str, server: str, seams: Seams) -> None:
-        """`server`: the name of this one."""
+        """`server` is the name of this API server."""
         self._endpoint, self._clock = endpoint, seams.clock
         self._about = {"service.name": "apiserver", "service.instance.id": server}
         self._waiting: deque[Span] = deque()
@@ -63,7 +63,7 @@ class Exporter:
 
 
 def encode(about: Mapping[str, str], spans: Sequence[Span]) -> pb.ExportTraceServiceRequest:
-    """Pure."""
+    """Build the export request."""
     resource = pb.Resource(attributes=_attributes(about))
     scope = pb.ScopeSpans(spans=[_span(span) for span in spans])
     return pb.ExportTraceServiceRequest(

@@ -1,4 +1,4 @@
-"""Decides which requests are recorded, and makes spans of them."""
+"""Samples requests and creates their spans."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from cluster.apiserver.tracing.context import TraceContext
 from cluster.http.messages import Request
 
 TRUSTED = frozenset({"system:masters", "system:monitoring"})
-"""Whoever else asks does not decide that a request is recorded."""
+"""Only members of these groups can force a request to be sampled."""
 MILLION = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class Begun:
-    """A request that is being answered. `own` is None if it is not recorded; `parent`: of the same
-    trace; `link`: what somebody has said that it belongs to.
+    """A request in progress. `own` is None if it is not sampled.
+
+    `parent` is a span of the same trace. `link` is the trace that an untrusted client named.
     """
 
     own: TraceContext | None = None
@@ -31,7 +32,7 @@ class Begun:
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """One request that has been answered."""
+    """A completed request."""
 
     context: TraceContext
     begun: Begun
@@ -41,8 +42,9 @@ class Span:
 
 
 class Tracer:
-    """`record` takes spans; without it traces are only passed on. `per_million`: how many of the
-    requests are recorded that nobody traces yet.
+    """Passes spans to `record`. Without `record`, it only propagates trace contexts.
+
+    `per_million` is the sampling rate for requests that are not yet part of a trace.
     """
 
     def __init__(
@@ -51,7 +53,7 @@ class Tracer:
         self._seams, self._record, self._per_million = seams, record, per_million
 
     def begin(self, request: Request, user: User, started_s: float) -> Begun | None:
-        """None if there is nothing to `end`. `started_s`: by the clock's `now`."""
+        """Return None if `end` need not be called. `started_s` is a value of the clock's `now`."""
         header = request.headers.get(context.HEADER, "")
         if not header and self._record is None:
             return None
@@ -77,7 +79,7 @@ class Tracer:
         return TraceContext(random.randbytes(16).hex(), span_id, sampled)
 
     def end(self, begun: Begun, request: Request, target: Target | None, code: int) -> None:
-        """The answer is known, or has begun."""
+        """Finish the span when the response is complete or its stream has begun."""
         context.enter(None)
         if begun.own is None or self._record is None:
             return
@@ -97,7 +99,7 @@ def _attributes(request: Request, code: int) -> dict[str, str | int]:
 
 
 def name_of(method: str, target: Target | None) -> str:
-    """Without names, so that spans of one kind can be compared (pure)."""
+    """Return the span name. It omits object names, so that spans can be aggregated."""
     if target is None:
         return method
     start = f"/apis/{target.group}" if target.group else "/api"

@@ -1,7 +1,6 @@
-"""APIServices as values: who serves a group and version, and which groups come first.
+"""Pure logic for APIServices: parsing, automatic registration, and the order of groups.
 
-Belongs here: reading an APIService, the ones that stand for what this server serves itself, the
-order of groups and versions. Does not: finding out whether a server answers, and calling it.
+Availability checks and proxying are in `cluster.apiserver.aggregation`.
 """
 
 from cluster.machinery.apiservices.service import AVAILABLE, KEY, ApiService, parse

@@ -1,4 +1,4 @@
-"""The APIServices that the server keeps for what it serves itself (upstream's autoregister)."""
+"""Computes the APIServices for locally served APIs, like upstream's autoregister controller."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from cluster.machinery.meta import Object
 
 LABEL = "kube-aggregator.kubernetes.io/automanaged"
 ON_START, ALWAYS = "onstart", "true"
-"""Built-in ones are made once at the start; those of custom resources come and go with them."""
+"""Built-in APIs are registered once at startup. Those of custom resources follow their CRDs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """What has to be written so that there is an APIService for all that is served."""
+    """The writes that give every served group version an APIService."""
 
     create: tuple[Object, ...]
     update: tuple[Object, ...]
@@ -27,7 +27,7 @@ def name_of(group: str, version: str) -> str:
 
 
 def local(group: str, version: str, kind: str) -> Object:
-    """The APIService of what is served here; `kind` is ON_START or ALWAYS."""
+    """Build the APIService of a local group version. `kind` is ON_START or ALWAYS."""
     priority = order.of(group, version)
     return {
         "kind": "APIService",
@@ -43,9 +43,9 @@ def local(group: str, version: str, kind: str) -> Object:
 
 
 def changes(wanted: Mapping[str, Object], held: Mapping[str, Object], starting: bool) -> Changes:
-    """`wanted` and `held` by name. An object without the label belongs to somebody else.
+    """Compare desired and existing APIServices by name. Objects without the label are ignored.
 
-    What is made ON_START is made, and made right again, while `starting` only.
+    ON_START objects are created and repaired only while `starting` is true.
     """
     create, update, delete = [], [], []
     for name, obj in wanted.items():
@@ -64,6 +64,6 @@ def changes(wanted: Mapping[str, Object], held: Mapping[str, Object], starting: 
 
 
 def managed(obj: Object) -> str:
-    """How the server manages it; "" if it does not."""
+    """Return ON_START or ALWAYS, or "" if the server does not manage the object."""
     found = (obj["metadata"].get("labels") or {}).get(LABEL, "")
     return found if found in (ON_START, ALWAYS) else ""

@@ -1,7 +1,7 @@
-"""Which groups and versions discovery names first, and how high those of this server stand.
+"""The order of groups and versions in discovery.
 
-The numbers are those of upstream's kube-apiserver (pkg/controlplane/apiserver/aggregator.go).
-The group of the APIServices themselves is always named first.
+The priorities are those of kube-apiserver (pkg/controlplane/apiserver/aggregator.go). The
+apiregistration group is always listed first.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ USUAL_GROUP, USUAL_VERSION, BETA_VERSION, CORE_VERSION = 1000, 100, 12, 1
 
 
 class Priority(NamedTuple):
-    """The higher comes first."""
+    """Higher values are listed first."""
 
     group: int
     version: int
 
 
 def of(group: str, version: str) -> Priority:
-    """What the server serves itself; custom resources come after all of Kubernetes."""
+    """Return the priority of a local API. Custom resources rank below all built-in groups."""
     if not group:
         return Priority(GROUPS[""], CORE_VERSION)
     known = GROUPS.get(group)
@@ -57,13 +57,13 @@ def of(group: str, version: str) -> Priority:
 
 
 def versions(found: Iterable[tuple[str, Priority]]) -> list[str]:
-    """Names of versions, the preferred first."""
+    """Return the version names, preferred version first."""
     ordered = sorted(found, key=lambda each: (-each[1].version, version_order(each[0])))
     return [name for name, _ in ordered]
 
 
 def groups(found: Iterable[tuple[str, str, Priority]]) -> list[str]:
-    """Names of groups, from (group, version, priority); a group is as high as its highest."""
+    """Order the groups of (group, version, priority) entries by their highest priority."""
     highest: dict[str, int] = {}
     for group, _, priority in found:
         highest[group] = max(priority.group, highest.get(group, 0))

@@ -1,4 +1,4 @@
-"""One APIService as the server uses it."""
+"""The parsed form of an APIService."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ LOCAL = {
     "reason": "Local",
     "message": "Local APIServices are always available",
 }
-"""The condition of a group and version that the server serves itself."""
+"""The condition of a locally served group version."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceReference:
-    """The Service behind which another API server listens."""
+    """The Service of an aggregated API server."""
 
     namespace: str
     name: str
@@ -29,13 +29,13 @@ class ServiceReference:
 
     @property
     def host(self) -> str:
-        """The name that the server's certificate must bear."""
+        """The name that the server's certificate must contain."""
         return f"{self.name}.{self.namespace}.svc"
 
 
 @dataclass(frozen=True, slots=True)
 class ApiService:
-    """`service` is None for what is served here. `ca_bundle` is base64, as in the object."""
+    """An APIService. `service` is None for local APIs. `ca_bundle` is base64, as in the object."""
 
     name: str
     uid: str
@@ -54,12 +54,12 @@ class ApiService:
 
     @property
     def root(self) -> str:
-        """The path under which all of it lies."""
+        """The path prefix of the group version."""
         return f"/apis/{self.group_version}" if self.group else f"/api/{self.version}"
 
 
 def parse(obj: Object) -> ApiService:
-    """From an object that is stored, so one that is valid."""
+    """Parse a stored, and therefore valid, object."""
     metadata, spec = obj["metadata"], obj["spec"]
     service = spec.get("service")
     return ApiService(

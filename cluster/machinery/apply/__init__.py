@@ -1,11 +1,10 @@
-"""Server-side apply and field management: who set which field, and what may change it.
+"""Server-side apply and field management.
 
-Belongs here: sets of fields, their extraction, comparison and merging by a schema, and the
-managedFields of every kind of write. Does not: HTTP, defaulting, validation, storing. The rules
-are those of upstream's structured-merge-diff and fieldmanager packages (KEP-555).
+This package extracts, compares and merges field sets by a schema, and computes managedFields for
+every kind of write. It follows upstream's structured-merge-diff and fieldmanager packages
+(KEP-555). Defaulting, validation and storage happen elsewhere.
 
-A set of fields is a tree in the form of fieldsV1 itself (`sets`), so what is stored needs no
-decoding: the trees of an object come out of its JSON.
+A field set is a tree in the fieldsV1 format (see `sets`), so stored sets need no decoding.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ def _struct(name: str) -> MapType:
 
 @cache
 def _of(name: str) -> Type:
-    """The type of a name that stands in the tables: a definition, scalar, list or map."""
+    """Return the type for a name in the tables: a definition, scalar, list or map."""
     if name.startswith("{}"):
         return MapType(rest=_of(name[2:]))
     definition = tables.find(name)

@@ -12,10 +12,10 @@ Schema = dict[str, Any]
 
 
 class Custom:
-    """The versions of one definition. `schemas`: by apiVersion.
+    """The versions of one CRD. `schemas` is keyed by apiVersion.
 
-    Between versions fields are taken to have the same names: what a conversion webhook would make
-    of them is not asked, for ownership is worked out inside a write.
+    Fields are assumed to have the same names in all versions. Ownership is computed during a write,
+    where conversion webhooks are not called.
     """
 
     def __init__(self, schemas: Mapping[str, Schema]) -> None:
@@ -29,7 +29,7 @@ class Custom:
 
 
 def of_root(schema: Schema) -> MapType:
-    """The type of a whole custom resource; its metadata is that of every object."""
+    """Return the type of a whole custom resource, with the standard metadata."""
     found = of(schema)
     fields = dict(found.fields) if isinstance(found, MapType) else {}
     return MapType({**fields, "metadata": metadata()}, ANY, {"metadata": {}}, _is_untyped(found))

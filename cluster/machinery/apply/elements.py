@@ -1,4 +1,4 @@
-"""Path elements: the text of a step from a value to what is below it, as fieldsV1 writes it."""
+"""Path elements in the fieldsV1 format. Each is one step from a value to a child."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _COMPACT = orjson.OPT_SORT_KEYS
 
 
 class KeyMissing(ValueError):
-    """An item of a list that is merged by keys has none of them."""
+    """An item of a keyed list has none of the key fields."""
 
 
 def field(name: str) -> str:
@@ -31,7 +31,7 @@ def _one_key(name: str, text: str) -> str:
 
 
 def key(item: Mapping[str, Any], names: Sequence[str], defaults: Mapping[str, Any]) -> str:
-    """An item of a list that is merged by keys; KeyMissing if it has none of them."""
+    """An item of a keyed list. Raises KeyMissing if it has none of the key fields."""
     if len(names) == 1:
         only = item.get(names[0])
         if type(only) is str:
@@ -47,7 +47,7 @@ def key(item: Mapping[str, Any], names: Sequence[str], defaults: Mapping[str, An
 
 
 def is_valid(element: str) -> bool:
-    """Whether a client's text is an element."""
+    """Return whether a string from a client is a valid path element."""
     kind, text = element[:2], element[2:]
     if kind == "f:":
         return True
@@ -63,7 +63,7 @@ def is_valid(element: str) -> bool:
 
 
 def display(path: Iterable[str]) -> str:
-    """A path for people: `.spec.containers[name="c"].image`."""
+    """Format a path for messages: `.spec.containers[name="c"].image`."""
     return "".join(_shown(element) for element in path)
 
 

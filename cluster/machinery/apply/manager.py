@@ -18,11 +18,11 @@ _SYSTEM = frozenset(
     {"name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation",
      "managedFields", "resourceVersion"}
 )  # fmt: skip
-"""Metadata that is nobody's to own."""
+"""Metadata fields that no manager can own."""
 
 
 class Writer(NamedTuple):
-    """Who writes, through which version and subresource, and when (RFC 3339).
+    """The manager, version, subresource and time (RFC 3339) of a write.
 
     `ignored` has the fields that the writer never owns, such as "status" or "metadata.labels".
     """
@@ -36,7 +36,7 @@ class Writer(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Conflict:
-    """A field that somebody else owns with another value."""
+    """A field that another manager owns with a different value."""
 
     entry: Entry
     path: tuple[str, ...]
@@ -47,14 +47,14 @@ class Conflict:
 
 
 class ApplyConflict(Exception):
-    """An apply without force would change what others own."""
+    """An apply without force would change fields of other managers."""
 
     def __init__(self, conflicts: Sequence[Conflict]) -> None:
         self.conflicts = tuple(sorted(conflicts, key=lambda c: (_shown(c.entry), c.field)))
         super().__init__(_summary(self.conflicts))
 
     def causes(self) -> list[tuple[str, str]]:
-        """(field, message) of each conflict."""
+        """Return (field, message) for each conflict."""
         return [(c.field, f"conflict with {_shown(c.entry)}") for c in self.conflicts]
 
 
@@ -77,14 +77,14 @@ def _summary(conflicts: Sequence[Conflict]) -> str:
 
 
 class _Differences:
-    """What a write changes, as each version of the managers sees it; worked out once each."""
+    """The changes of a write in each manager's API version, computed once per version."""
 
     def __init__(self, old: Object, new: Object, writer: Writer, versions: Versions) -> None:
         self._old, self._new, self._writer, self._versions = old, new, writer, versions
         self._known: dict[str, tuple[Tree, Tree] | None] = {}
 
     def of(self, api_version: str) -> tuple[Tree, Tree] | None:
-        """(changed, removed); None for a version that is no more."""
+        """Return (changed, removed), or None if the version is no longer served."""
         if api_version not in self._known:
             self._known[api_version] = self._compared(api_version)
         return self._known[api_version]
@@ -125,10 +125,10 @@ def _ownable(obj: Object, writer: Writer) -> Object:
 
 
 def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions) -> list[Entry]:
-    """The managedFields after a create (`old` is None), an update or a patch.
+    """Return the managedFields after a create (`old` is None), an update or a patch.
 
-    The writer owns what it changed; others lose that, and what is gone. An object that has no
-    managedFields is not tracked before it is applied for the first time.
+    The writer owns the fields that it changed. Other managers lose those and all removed fields. An
+    object without managedFields is not tracked until its first apply.
     """
     live = [] if old is None else old["metadata"].get("managedFields") or []
     asked = new["metadata"].get("managedFields")
@@ -157,7 +157,7 @@ def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions)
 
 
 def _without(entry: Entry, differences: _Differences) -> list[Entry]:
-    """What is left to a manager when somebody else has written."""
+    """Return what a manager still owns after another manager's write."""
     found = differences.of(entry.get("apiVersion", ""))
     if found is None:
         return []
@@ -168,9 +168,9 @@ def _without(entry: Entry, differences: _Differences) -> list[Entry]:
 def applied(
     live: Object | None, config: Object, writer: Writer, versions: Versions, *, force: bool
 ) -> Object:
-    """The object after an apply, with its managedFields. Raises ApplyConflict, ValueError.
+    """Return the object after an apply, with its managedFields.
 
-    ValueError: the configuration has a list with items that have no key, or the same one twice.
+    Raises ApplyConflict, or ValueError if a list has duplicate items or items without a key.
     """
     kind = versions.type_of(writer.api_version, config["kind"])
     assert kind is not None
@@ -205,10 +205,10 @@ def applied(
 def last_applied(
     error: ApplyConflict, live: Object, annotated: Object, writer: Writer, versions: Versions
 ) -> bool:
-    """Whether all conflicts are about fields that client-side apply set, and that still stand.
+    """Return whether all conflicts concern unchanged fields that client-side apply had set.
 
-    `annotated`: the object that client-side apply wrote into its annotation. kubectl may then
-    take these fields over (upstream's migration to server-side apply).
+    `annotated` is the object in the last-applied annotation. kubectl may take over such fields,
+    which is upstream's migration path to server-side apply.
     """
     kind = versions.type_of(writer.api_version, live["kind"])
     if kind is None or annotated.get("apiVersion") != writer.api_version:
@@ -222,7 +222,7 @@ def last_applied(
 
 
 def _entries_before(live: Object | None, writer: Writer, kind: MapType) -> list[Entry]:
-    """An object that was not tracked so far belongs to whoever came before."""
+    """Return the current entries. The fields of an untracked object get a placeholder manager."""
     if live is None:
         return []
     entries: list[Entry] = live["metadata"].get("managedFields") or []
@@ -241,7 +241,7 @@ def _bare(obj: Object) -> Object:
 
 
 def _pruned(new: Object, last: Entry, entries: Iterable[Entry], versions: Versions) -> Object:
-    """In the version that the applier used last: its set is in terms of that."""
+    """Remove fields that the manager no longer applies, in the version of its previous apply."""
     version, own = last["apiVersion"], new["apiVersion"]
     kind = versions.type_of(version, new["kind"])
     if kind is None:

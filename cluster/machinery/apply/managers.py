@@ -1,4 +1,4 @@
-"""managedFields as a list of entries: whose they are, in what order, how many, how old."""
+"""Operations on the list of managedFields entries: identity, order, limit and timestamps."""
 
 from __future__ import annotations
 
@@ -21,31 +21,31 @@ MAX_NAME_CHARS = 128
 def entry(
     manager: str, operation: str, api_version: str, time: str, fields: Tree, subresource: str = ""
 ) -> Entry:
-    """An entry, its fields in upstream's order."""
+    """Build an entry with its fields in upstream's order."""
     made: Entry = {"manager": manager, "operation": operation, "apiVersion": api_version}
     made |= {"time": time, "fieldsType": FIELDS_V1, "fieldsV1": fields}
     return made | {"subresource": subresource} if subresource else made
 
 
 def identity(found: Entry) -> tuple[str, str, str, str]:
-    """What makes two entries one manager's; an applier is the same in every version."""
+    """Return the key that identifies a manager. For applies, it excludes the API version."""
     operation = found["operation"]
     version = "" if operation == APPLY else found.get("apiVersion", "")
     return found.get("manager", ""), operation, version, found.get("subresource", "")
 
 
 def with_fields(found: Entry, fields: Tree) -> Entry:
-    """The entry with another set; itself where the set is the same."""
+    """Return the entry with another field set, or the entry itself if the set is the same."""
     return found if found["fieldsV1"] is fields else {**found, "fieldsV1": fields}
 
 
 def is_reset(entries: Any) -> bool:
-    """`managedFields: [{}]`: the client wants nobody to own anything."""
+    """Return whether the client sent `managedFields: [{}]`, which clears all ownership."""
     return bool(entries == [{}])
 
 
 def sent(entries: Any, live: list[Entry]) -> list[Entry]:
-    """The entries of an update: the client's own where it sends sound ones, else the live ones."""
+    """Return the client's entries if they are valid, otherwise the live ones."""
     if not isinstance(entries, list) or not entries or entries == live:
         return live
     if is_reset(entries):
@@ -68,7 +68,7 @@ def _is_sound(found: Any) -> bool:
 
 
 def arranged(entries: Iterable[Entry]) -> list[Entry]:
-    """Without empty ones, capped, in upstream's order: appliers first, then by time."""
+    """Drop empty entries, apply the limit and sort like upstream: applies first, then by time."""
     kept = [each for each in entries if each["fieldsV1"]]
     if len(kept) > MAX_UPDATE_MANAGERS:
         kept = _capped(kept)
@@ -86,7 +86,7 @@ def _place(found: Entry) -> tuple[str, str, str, str, str]:
 
 
 def _capped(entries: list[Entry]) -> list[Entry]:
-    """The oldest updaters of a version become one, until there are no more than the maximum."""
+    """Merge the oldest update entries of each version until the limit is met."""
     updaters = sorted((e for e in entries if e["operation"] == UPDATE), key=_place)
     excess = len(updaters) - MAX_UPDATE_MANAGERS
     if excess <= 0:
@@ -112,7 +112,7 @@ def _joined(bucket: list[Entry]) -> Entry:
 
 
 def settle(new: Object, old: Object) -> None:
-    """Where nothing but times of managers differs, they stay: a write that changes nothing."""
+    """Keep the old timestamps if nothing else differs, so that the write is a no-op."""
     after, before = new["metadata"].get("managedFields"), old["metadata"].get("managedFields")
     if after is before or not after or not before or len(after) != len(before):
         return

@@ -15,7 +15,7 @@ from cluster.machinery.apply.walking import element_of, fields_of, items_of
 
 
 def merge(live: Any, config: Any, kind: Type) -> Any:
-    """The live value with the configuration's on top."""
+    """Merge the configuration into the live value."""
     found = resolve(kind, config)
     if config is None and live and isinstance(resolve(kind, live), MapType | ListType):
         return live  # Null names no entries. `prune` removes those that this manager had applied.

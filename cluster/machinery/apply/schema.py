@@ -1,7 +1,6 @@
-"""The small schema that field management needs: what is a leaf, and how lists and maps merge.
+"""The schema for field management: which values are atomic, and how lists and maps merge.
 
-Built-in kinds get it from the schema tables (`builtin`), custom resources from their structural
-schemas (`custom`).
+`builtin` derives it from the schema tables, and `custom` from structural schemas.
 """
 
 from __future__ import annotations
@@ -14,12 +13,12 @@ Object = dict[str, Any]
 
 
 class Leaf:
-    """Scalars, and all that is replaced as a whole: atomic lists, maps and structs."""
+    """A scalar, or an atomic list, map or struct."""
 
 
 @dataclass(slots=True)
 class ListType:
-    """A list whose items are owned one by one: by `keys`, or by value where there are none."""
+    """A list whose items are owned individually, identified by `keys` or else by value."""
 
     item: Type
     keys: tuple[str, ...] = ()
@@ -41,12 +40,12 @@ class MapType:
     """Whether a value in it can have any type, so that `true` must be distinguished from 1."""
 
     def below(self, name: str) -> Type:
-        """The type of a field; what the schema does not know is deduced from its value."""
+        """Return a field's type. The type of an unknown field is deduced from its value."""
         return self.fields.get(name) or self.rest or ANY
 
 
 class Any_:
-    """Whatever it is: maps are granular, everything else is a leaf (upstream's deduced type)."""
+    """Upstream's deduced type: maps are granular, and everything else is a leaf."""
 
 
 Type = Leaf | ListType | MapType | Any_
@@ -57,7 +56,7 @@ OPEN = MapType(rest=ANY, untyped=True)
 
 
 def resolve(kind: Type, value: Any) -> Type:
-    """The type by which to walk into a value: LEAF where there is no walking into it."""
+    """Return the type with which to descend into a value, or LEAF if it is atomic."""
     if isinstance(kind, MapType):
         return kind if isinstance(value, dict) else LEAF
     if isinstance(kind, ListType):
@@ -68,12 +67,12 @@ def resolve(kind: Type, value: Any) -> Type:
 
 
 class Versions(Protocol):
-    """The versions of one kind: managers may have written through any of them."""
+    """The versions of one kind. Managers may have written through any of them."""
 
     def type_of(self, api_version: str, kind: str) -> MapType | None:
-        """The type of objects in a version; None if it is not served any more."""
+        """Return the type in a version, or None if the version is no longer served."""
         ...
 
     def convert(self, obj: Object, api_version: str) -> Object:
-        """The object in another version that `type_of` knows."""
+        """Convert the object to another version that `type_of` knows."""
         ...

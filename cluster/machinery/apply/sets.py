@@ -20,7 +20,7 @@ MAX_DEPTH = 200
 
 
 def is_member(node: Tree) -> bool:
-    """Whether the path to this node is in the set itself."""
+    """Return whether the path to this node is itself in the set."""
     return not node or SELF in node
 
 
@@ -30,7 +30,7 @@ def children(node: Tree) -> Tree:
 
 
 def union(one: Tree, other: Tree) -> Tree:
-    """Members of either."""
+    """Return the paths that are in either set."""
     if not one or not other or one is other:
         return one or other
     joined = dict(one)
@@ -49,7 +49,7 @@ def _union_nodes(one: Tree, other: Tree) -> Tree:
 
 
 def in_order(tree: Tree) -> Tree:
-    """The same set with its elements in the order in which Go's clients write them."""
+    """Return the set with its elements sorted as Go clients write them."""
     found = {}
     for element in sorted(tree):
         node = tree[element]
@@ -58,7 +58,7 @@ def in_order(tree: Tree) -> Tree:
 
 
 def difference(one: Tree, other: Tree) -> Tree:
-    """Members of the first alone; the first itself if they have none in common."""
+    """Return the paths that are only in `one`. Returns `one` itself if the sets are disjoint."""
     left = one
     for element, node in other.items():
         mine = one.get(element)
@@ -77,7 +77,7 @@ def difference(one: Tree, other: Tree) -> Tree:
 
 
 def _node_difference(one: Tree, other: Tree) -> Tree | None:
-    """None: nothing is left."""
+    """Return None if nothing remains."""
     if not one:
         return None if is_member(other) else one
     if not other:  # a member without children
@@ -91,7 +91,7 @@ def _node_difference(one: Tree, other: Tree) -> Tree | None:
 
 
 def intersection(one: Tree, other: Tree) -> Tree:
-    """Members of both."""
+    """Return the paths that are in both sets."""
     found: Tree = {}
     for element in one.keys() & other.keys():
         node = _node_intersection(one[element], other[element])
@@ -131,7 +131,7 @@ def from_paths(found: Iterator[tuple[str, ...]]) -> Tree:
 
 
 def is_valid(tree: Any, depth: int = 0) -> bool:
-    """Whether this, from a client, is a tree: elements that can be read, not too deep."""
+    """Return whether a client's value is a tree with valid elements and limited depth."""
     if not isinstance(tree, dict) or depth > MAX_DEPTH:
         return False
     return all(

@@ -1,4 +1,4 @@
-"""Fields of a configuration that its kind has not, in the words of upstream's typed merge."""
+"""Reports unknown fields of an applied configuration with upstream's messages."""
 
 from __future__ import annotations
 
@@ -14,15 +14,17 @@ _UNKNOWN = re.compile(r'unknown field "(.*)"')
 
 
 def told(unknown: Iterable[str], config: Object, kind: Type) -> str:
-    """`.spec.containers[name="c"].x: field not declared in schema`, for each of the findings of
-    strict decoding (`unknown field "spec.containers[0].x"`). Raises KeyMissing."""
+    """Reword findings of strict decoding, such as `unknown field "spec.containers[0].x"`.
+
+    The result is `.spec.containers[name="c"].x: field not declared in schema`. Raises KeyMissing.
+    """
     paths = [_UNKNOWN.sub(r"\1", finding) for finding in unknown]
     lines = [f"{_displayed(path, config, kind)}: field not declared in schema" for path in paths]
     return lines[0] if len(lines) == 1 else "\n  ".join(["errors:", *lines])
 
 
 def _displayed(path: str, config: Object, kind: Type) -> str:
-    """Items of a list that merges by keys are named by these."""
+    """Format the path, identifying the items of keyed lists by their keys."""
     shown, value = [], config
     for name, index in _STEP.findall(path):
         element, value, kind = _below(value, kind, name, index)
@@ -31,7 +33,7 @@ def _displayed(path: str, config: Object, kind: Type) -> str:
 
 
 def _below(value: Any, kind: Type, name: str, index: str) -> tuple[str, Any, Type]:
-    """The element of one step, and the value and type that it leads to."""
+    """Return the element for one step, and the value and type that it leads to."""
     found = resolve(kind, value)
     if name:
         below = found.below(name) if isinstance(found, MapType) else LEAF

@@ -1,8 +1,8 @@
-"""The built-in kinds, one file each: defaults, rules, columns, and what writing one means.
+"""The built-in kinds, one module each: defaults, validation, columns and write strategy.
 
-Their fields are in the schema tables (`cluster.machinery.tables`). What pods and templates of pods
-share is in `cluster.machinery.defaulting` and `cluster.machinery.validation`. To add a kind: its
-file, and its name in `table`.
+Their fields are in `cluster.machinery.tables`. Code shared by pods and pod templates is in
+`cluster.machinery.defaulting` and `cluster.machinery.validation`. To add a kind, write its module
+and list it in `table`.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ UNKNOWN = BuiltIn()
 
 
 def find(obj: Mapping[str, Any]) -> BuiltIn:
-    """The kind of an object; one without defaults and rules if it is not built in."""
+    """Return an object's kind. Other kinds get a placeholder without defaults or validation."""
     return _by_kind().get((obj.get("apiVersion", ""), obj.get("kind", "")), UNKNOWN)
 
 
 @cache
 def _by_kind() -> Mapping[tuple[str, str], BuiltIn]:
-    """Read on first use: the kinds themselves need the packages that look them up here."""
+    """Import the table on first use, because the kinds import packages that import this one."""
     from cluster.machinery.builtin import table
 
     return table.BY_KIND

@@ -1,4 +1,4 @@
-"""Which requests webhooks and admission policies are asked about: what their kinds share."""
+"""Defaults and validation of the match rules that webhooks and admission policies share."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def validate_selectors(holder: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_conditions(holder: Object, path: str, errors: ErrorList) -> None:
-    """Expressions that say which requests matter; they are compiled elsewhere."""
+    """Validate the list of match conditions. Their expressions are compiled elsewhere."""
     found, path = holder.get("matchConditions") or (), f"{path}.matchConditions"
     if len(found) > MAX_CONDITIONS:
         errors.too_many(path, len(found), MAX_CONDITIONS)
@@ -87,7 +87,7 @@ def validate_rule(rule: Object, path: str, errors: ErrorList) -> None:
 
 
 def _resources(found: list[str], path: str, errors: ErrorList) -> None:
-    """None is said twice, by itself and by a wildcard before it."""
+    """Reject resources that an earlier wildcard already covers."""
     whole, below = set[str](), set[str]()
     for at, each in enumerate(found):
         if not each:

@@ -1,4 +1,4 @@
-"""APIService: its name says which group and version it serves."""
+"""APIService. Its name must match the group and version that it serves."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """HTTPS."""
+    """Default the port to 443."""
     default_service_port(part(obj, "spec"))
 
 

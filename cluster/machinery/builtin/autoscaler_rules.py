@@ -1,4 +1,4 @@
-"""What a HorizontalPodAutoscaler may ask for. Its v1 is judged as the v2 that it is."""
+"""Validates HorizontalPodAutoscalers. A v1 object is converted to v2 first."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SELECTS = ("Disabled", "Max", "Min")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Bounds, target, metrics and behavior."""
+    """Validate the replica bounds, target, metrics and behavior."""
     if obj.get("apiVersion") == autoscalers.V1:
         obj = autoscalers.to_v2(obj)
     spec = obj.get("spec") or {}
@@ -49,7 +49,7 @@ def _bounds(low: int | None, high: int, errors: ErrorList) -> None:
 
 
 def _reference(reference: Object, path: str, errors: ErrorList, *, grouped: bool) -> None:
-    """`grouped`: whether it must be of another group than the core one."""
+    """Validate a reference. If `grouped` is set, the core group is not allowed."""
     validate_reference(reference, path, errors)
     version = reference.get("apiVersion") or ""
     if version.count("/") > 1:
@@ -63,7 +63,7 @@ def _reference(reference: Object, path: str, errors: ErrorList, *, grouped: bool
 
 
 def _metric(metric: Object, path: str, errors: ErrorList) -> None:
-    """One source, that of its type."""
+    """Require exactly one metric source, which matches the type."""
     type_ = metric.get("type") or ""
     if not type_:
         errors.required(f"{path}.type", "must specify a metric source type")
@@ -110,7 +110,7 @@ def _resource(source: Object, path: str, of_container: bool, errors: ErrorList) 
 
 
 def _share(target: Object, path: str, errors: ErrorList) -> None:
-    """Of what pods request, or an amount."""
+    """Require either a utilization or an average value."""
     given = [target.get(name) is not None for name in ("averageUtilization", "averageValue")]
     if not any(given):
         detail = "must set either a target raw value or a target utilization"
@@ -186,7 +186,7 @@ def _policy(policy: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What the controller counts."""
+    """Validate the replica counts in the status."""
     status = new.get("status") or {}
     for name in ("currentReplicas", "desiredReplicas"):
         errors.not_negative(f"status.{name}", status.get(name))

@@ -1,4 +1,4 @@
-"""CertificateSigningRequest: asked for once, approved and signed through subresources."""
+"""CertificateSigningRequest. The spec is immutable; approval and signing use subresources."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _USAGES = frozenset(
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """A request in PEM, a signer, usages that are known."""
+    """Validate the PEM request, the signer and the usages."""
     spec = obj.get("spec") or {}
     _request(spec.get("request") or "", errors)
     usages = spec.get("usages") or []
@@ -55,7 +55,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def _request(text: str, errors: ErrorList) -> None:
-    """The first block counts, whatever stands before and behind it."""
+    """Validate the first PEM block, and ignore the text around it."""
     pem = base64.b64decode(text)
     block = _BLOCK.search(pem)
     if block is None or block[1] != b"CERTIFICATE REQUEST":
@@ -98,7 +98,7 @@ def _parts_of_signer(name: str, path: str, errors: ErrorList) -> None:
 
 
 def _steps(text: str, check: Callable[[str], list[str]], path: str, errors: ErrorList) -> None:
-    """The first wrong one is told."""
+    """Report the first invalid label of a dotted name."""
     for step in text.split("."):
         if wrong := check(step):
             errors.all_invalid(path, text, [f'validating label "{step}": {w}' for w in wrong])
@@ -106,7 +106,7 @@ def _steps(text: str, check: Callable[[str], list[str]], path: str, errors: Erro
 
 
 def _certificate(text: str, errors: ErrorList) -> None:
-    """One certificate or more, and nothing else in PEM."""
+    """Require at least one certificate and no other PEM blocks."""
     blocks = list(_BLOCK.finditer(base64.b64decode(text)))
     wrong = "" if blocks else "must contain at least one CERTIFICATE PEM block"
     for block in blocks:
@@ -146,7 +146,7 @@ def _conditions(conditions: list[Object], errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What has been decided, and what has been signed, stays."""
+    """Forbid removing a decision or changing an issued certificate."""
     before, after = old.get("status") or {}, new.get("status") or {}
     kept = {c.get("type") for c in after.get("conditions") or ()}
     for condition in before.get("conditions") or ():
@@ -185,7 +185,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class SigningRequestStrategy(Strategy):
-    """`/approval` writes conditions, `/status` everything but whether it was approved."""
+    """`/approval` writes conditions. `/status` writes everything except approval conditions."""
 
     selectable = ("spec.signerName",)
     has_status = True
@@ -195,12 +195,12 @@ class SigningRequestStrategy(Strategy):
         return frozenset({"spec", status.get(subresource, "status")})
 
     def prepare_update(self, new: Object, old: Object) -> None:
-        """What is asked for never changes."""
+        """Keep the spec."""
         super().prepare_update(new, old)
         keep(new, old, "spec")
 
     def prepare_status(self, new: Object, old: Object) -> None:
-        """Approvals that are there already stay as they were."""
+        """Keep the existing approval conditions."""
         super().prepare_status(new, old)
         for type_ in APPROVALS:
             before, after = _of(old, type_), _of(new, type_)
@@ -210,7 +210,7 @@ class SigningRequestStrategy(Strategy):
                     condition.update(kept)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """`/approval`: all but the conditions stays as it is."""
+        """For `/approval`, keep everything except the conditions."""
         super().prepare_status(new, old)
         found = _conditions_of(new)
         new["status"] = {k: v for k, v in (old.get("status") or {}).items() if k != "conditions"}
@@ -218,7 +218,7 @@ class SigningRequestStrategy(Strategy):
             new["status"]["conditions"] = found
 
     def stamp(self, new: Object, old: Object, now_s: float) -> None:
-        """Conditions that do not say since when they are so have just come to be."""
+        """Fill in missing timestamps of conditions."""
         now = meta.format_time(now_s)
         times = {(c.get("type"), c.get("status")): c.get("lastTransitionTime")
                  for c in reversed(_conditions_of(old))}  # fmt: skip

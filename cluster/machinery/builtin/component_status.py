@@ -1,4 +1,4 @@
-"""ComponentStatus: computed when it is asked for, never stored."""
+"""ComponentStatus, which is computed on request and never stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ConfigMap, and what it shares with Secrets: the size, and being immutable."""
+"""ConfigMap, and the size and immutability rules that it shares with Secret."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WHEN_IMMUTABLE = "field is immutable when `immutable` is set"
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Keys, that none stands twice, and the size of everything."""
+    """Validate the keys, their uniqueness and the total size."""
     data, binary = obj.get("data") or {}, obj.get("binaryData") or {}
     size = 0
     for key, value in data.items():
@@ -31,18 +31,18 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def decoded_size(value: str | None) -> int:
-    """Bytes of what is in base64."""
+    """Return the decoded size of a base64 value."""
     text = value or ""
     return len(text) * 3 // 4 - text[-2:].count("=")
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """An immutable one stays so, with its data."""
+    """Forbid changes to the data of an immutable ConfigMap."""
     frozen(new, old, ("data", "binaryData"), errors)
 
 
 def frozen(new: Object, old: Object, fields: tuple[str, ...], errors: ErrorList) -> None:
-    """For config maps and secrets."""
+    """Forbid changes to `immutable` and `fields` of an immutable ConfigMap or Secret."""
     if not old.get("immutable"):
         return
     if not new.get("immutable"):

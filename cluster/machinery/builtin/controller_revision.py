@@ -1,4 +1,4 @@
-"""ControllerRevision: a template that a DaemonSet or StatefulSet has had."""
+"""ControllerRevision: one revision of a DaemonSet's or StatefulSet's template."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """It holds something."""
+    """Also require `data`."""
     validate(obj, errors)
     if obj.get("data") is None:
         errors.required("data", "data is mandatory")
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What it holds stays."""
+    """Forbid changes to `data`."""
     metadata.immutable(new, old, "data", errors)
 
 

@@ -1,4 +1,4 @@
-"""CronJob: its schedule, and the Jobs that it makes."""
+"""CronJob: its schedule and Job template."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Jobs may overlap; three successes and one failure are remembered."""
+    """Allow concurrent Jobs, and keep three successful Jobs and one failed Job."""
     spec = part(obj, "spec")
     default(spec, "concurrencyPolicy", "Allow")
     default(spec, "suspend", False)
@@ -34,7 +34,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Schedule, zone, policy and the jobs' template."""
+    """Validate the schedule, time zone, concurrency policy and Job template."""
     spec = spec_of(obj)
     _schedule(spec, errors)
     policies = ("Allow", "Forbid", "Replace")

@@ -1,4 +1,4 @@
-"""CSIDriver: what a driver wants to be asked, and when."""
+"""CSIDriver: declares which calls and information a driver needs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.volume_files import lifetime
 
 
 def apply_defaults(obj: Object) -> None:
-    """Attach, persistent volumes only."""
+    """Require attachment, and support persistent volumes only."""
     spec = part(obj, "spec")
     spec.setdefault("attachRequired", True)
     spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")
@@ -28,7 +28,7 @@ _MIN_PERIOD_S = 10
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Policies and life cycles."""
+    """Validate the policies and lifecycle modes."""
     spec = spec_of(obj)
     for field in ("attachRequired", "podInfoOnMount", "storageCapacity", "seLinuxMount"):
         if spec.get(field) is None:
@@ -47,7 +47,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 _CALLED = {"attachRequired": "attachedRequired"}
-"""Upstream's paths have another name for it."""
+"""Upstream's error paths use a different name for this field."""
 
 
 def _tokens(spec: Object, errors: ErrorList) -> None:
@@ -66,7 +66,7 @@ def _tokens(spec: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """How volumes are attached stays."""
+    """Forbid changes to `attachRequired` and `volumeLifecycleModes`."""
     after, before = spec_of(new), spec_of(old)
     for name in ("attachRequired", "volumeLifecycleModes"):
         if after.get(name) != before.get(name):

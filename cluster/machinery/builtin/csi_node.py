@@ -15,7 +15,7 @@ MAX_NODE_ID = 256
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Drivers have names and ids, once each."""
+    """Require a unique name and a node ID for each driver."""
     seen: set[str] = set()
     for at, driver in enumerate(spec_of(obj).get("drivers") or ()):
         path, name = f"spec.drivers[{at}]", driver.get("name") or ""
@@ -37,7 +37,7 @@ def _node_id(value: str, path: str, errors: ErrorList) -> None:
 
 
 def _topology(keys: list[str], path: str, errors: ErrorList) -> None:
-    """Labels of the node; upstream's paths do not say which is wrong."""
+    """Validate the topology keys. Like upstream's, the error paths have no index."""
     for at, key in enumerate(keys):
         if not key:
             errors.required(path)
@@ -47,7 +47,7 @@ def _topology(keys: list[str], path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Drivers come and go; of one that stays, only the number of its volumes changes."""
+    """Allow adding and removing drivers. Only `allocatable` of an existing driver can change."""
     before = {driver.get("name"): driver for driver in spec_of(old).get("drivers") or ()}
     for driver in spec_of(new).get("drivers") or ():
         known = before.get(driver.get("name"))

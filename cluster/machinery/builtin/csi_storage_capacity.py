@@ -11,7 +11,7 @@ from cluster.machinery.validation.field import NOT_NEGATIVE, ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """A class, and an amount that is not negative."""
+    """Require a storage class and a capacity that is not negative."""
     if obj.get("nodeTopology"):
         selectors.validate(obj["nodeTopology"], "nodeTopology", errors)
     name, amount = obj.get("storageClassName") or "", obj.get("capacity")
@@ -21,7 +21,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What it is about stays."""
+    """Forbid changes to the topology and the storage class."""
     for name in ("nodeTopology", "storageClassName"):
         metadata.immutable(new, old, name, errors)
 

@@ -1,4 +1,4 @@
-"""CustomResourceDefinition: the versions that were ever stored are kept in its status."""
+"""CustomResourceDefinition. Its status records every version that has been stored."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NAME_SPACES = {
     "kind": "kinds",
     "listKind": "kinds",
 }
-"""Names of resources and names of kinds are unique each among themselves, in a group."""
+"""Within a group, resource names must be unique, and so must kind names."""
 
 
 class DefinitionStrategy(Strategy):
@@ -47,7 +47,7 @@ class DefinitionStrategy(Strategy):
         return errors
 
     def validate_update(self, new: Object, old: Object, subresource: str = "") -> list[Cause]:
-        """A schema that was accepted once is not judged again until it changes."""
+        """Validate an update. An unchanged schema is not validated again."""
         errors = ErrorList(super().validate_update(new, old))
         validation.validate_update(new, old, errors)
         if new.get("spec") != old.get("spec"):
@@ -57,7 +57,7 @@ class DefinitionStrategy(Strategy):
         return errors
 
     def claims(self, obj: Object) -> dict[str, str]:
-        """Accepted names: no two servers can give one to two definitions."""
+        """Claim the accepted names, so that two API servers cannot give one name to two CRDs."""
         accepted = (obj.get("status") or {}).get("acceptedNames") or {}
         group = obj["spec"]["group"]
         found = {}
@@ -68,7 +68,7 @@ class DefinitionStrategy(Strategy):
         return found
 
     def mark_terminating(self, obj: Object) -> None:
-        """From now on nothing can be created; the server deletes what there is, then lets go."""
+        """Block new objects. The server deletes the existing ones, then removes the finalizer."""
         finalizers = obj["metadata"].setdefault("finalizers", [])
         if definition.FINALIZER not in finalizers:
             finalizers.append(definition.FINALIZER)
@@ -86,7 +86,7 @@ class DefinitionStrategy(Strategy):
         )
 
     def holders(self, obj: Object) -> Iterable[str]:
-        """Its objects hold it, until the server has taken away the finalizer for them."""
+        """Before deletion begins, report the finalizer that will protect the CRD's objects."""
         if not obj["metadata"].get("deletionTimestamp"):
             return [definition.FINALIZER]
         return super().holders(obj)

@@ -1,4 +1,4 @@
-"""DaemonSet: one pod on every node that fits."""
+"""DaemonSet: one pod on every eligible node."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Rolled one node at a time."""
+    """Default to a rolling update of one node at a time."""
     spec = default_template(obj)
     strategy = part(spec, "updateStrategy")
     default(strategy, "type", "RollingUpdate")
@@ -41,7 +41,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Selector, template and strategy."""
+    """Validate the selector, template and update strategy."""
     spec = spec_of(obj)
     _selector(spec, errors)
     validate_template(spec, errors)
@@ -68,7 +68,7 @@ _COUNTS = (
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The selector stays; counters are sound."""
+    """Forbid changes to the selector, and validate the status counters."""
     validate_selector_update(new, old, errors)
     if new.get("status") != old.get("status"):
         workload_status.check(new, old, _COUNTS, errors)
@@ -107,7 +107,7 @@ TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
 class DaemonStrategy(WorkloadStrategy):
-    """Counts the changes of the template, in an annotation that only the server writes."""
+    """Counts template changes in an annotation that only the server writes."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

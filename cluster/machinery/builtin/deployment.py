@@ -1,4 +1,4 @@
-"""Deployment: replicas that are rolled over to a new template."""
+"""Deployment: replicas with rolling updates."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PROGRESS_DEADLINE_S = 600
 
 
 def apply_defaults(obj: Object) -> None:
-    """One replica, rolled a quarter at a time."""
+    """Default to one replica, and to rolling updates of 25 % at a time."""
     spec = default_template(obj)
     default(spec, "replicas", 1)
     strategy = part(spec, "strategy")
@@ -46,7 +46,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Selector, template, strategy and deadlines."""
+    """Validate the selector, template, strategy and deadlines."""
     spec = spec_of(obj)
     errors.not_negative("spec.replicas", spec.get("replicas"))
     if validate_selector(spec, "deployment", errors):
@@ -87,7 +87,7 @@ def _rolling(rolling: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The selector stays; counters are sound."""
+    """Forbid changes to the selector, and validate the status counters."""
     validate_selector_update(new, old, errors)
     check_replicas(new, old, errors)
 
@@ -115,7 +115,7 @@ class DeploymentStrategy(WorkloadStrategy):
     unowned_by_status = frozenset({"spec", "metadata.labels"})
 
     def observed(self, obj: Object) -> object:
-        """Upstream counts changes of annotations too (deployment strategy)."""
+        """As upstream, a change of annotations also increments the generation."""
         return obj.get("spec"), obj["metadata"].get("annotations") or {}
 
 

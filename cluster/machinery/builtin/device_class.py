@@ -1,4 +1,4 @@
-"""DeviceClass: devices that claims may ask for by one name."""
+"""DeviceClass: a named set of devices that claims can request."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.lists import within
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Selectors and configurations of drivers."""
+    """Validate the selectors and driver configurations."""
     spec = spec_of(obj)
     devices.selectors(spec.get("selectors"), "spec.selectors", errors)
     for own, config in within(spec.get("config"), devices.MAX_CONFIGS, "spec.config", errors):

@@ -1,4 +1,4 @@
-"""EndpointSlice: some of the endpoints behind a Service."""
+"""EndpointSlice: a subset of a Service's endpoints."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Ports speak TCP and have the empty name."""
+    """Default ports to TCP and an empty name."""
     for endpoint in items(obj, "endpoints"):
         part(endpoint, "conditions")
     for port in items(obj, "ports"):
@@ -34,7 +34,7 @@ _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Addresses of the slice's type, and ports of unique names."""
+    """Require addresses of the slice's type and unique port names."""
     type_ = obj.get("addressType")
     errors.one_of("addressType", type_, _ADDRESS_TYPES)
     _slice_ports(obj.get("ports") or (), errors)
@@ -74,7 +74,7 @@ def _address(address: str, type_: str, path: str, at: int, errors: ErrorList) ->
 
 @lru_cache(maxsize=16384)
 def _wrong(address: str, type_: str) -> list[str]:
-    """Slices are written often, with the same addresses."""
+    """Validate an address. Cached, because slices are often rewritten with the same addresses."""
     check = formats.ip_address if type_ == "IPv4" else formats.canonical_ip
     return check(address) or formats.endpoint_ip(address)
 
@@ -111,7 +111,7 @@ def _slice_ports(ports: Sequence[Object], errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The type of addresses never changes."""
+    """Forbid changes to the address type, and ignore errors in unchanged endpoints."""
     metadata.immutable(new, old, "addressType", errors)
     if new.get("endpoints") == old.get("endpoints"):
         errors[:] = [cause for cause in errors if not cause.field.startswith("endpoints")]
@@ -143,7 +143,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class SliceStrategy(WholeObject):
-    """Topology is a field of the nodes; slices had it before."""
+    """Handles the deprecated topology field."""
 
     def observed(self, obj: Object) -> object:
         return super().observed(obj), obj["metadata"].get("labels")

@@ -1,4 +1,4 @@
-"""Endpoints: the addresses behind a Service; EndpointSlices have taken their place."""
+"""Endpoints: the addresses of a Service. Deprecated in favour of EndpointSlices."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Ports speak TCP."""
+    """Default ports to TCP."""
     for subset in items(obj, "subsets"):
         for port in items(subset, "ports"):
             default(port, "protocol", "TCP")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Each subset has addresses, and ports with names where there are several."""
+    """Require addresses in each subset, and port names if there are several ports."""
     for at, subset in enumerate(obj.get("subsets") or ()):
         path = f"subsets[{at}]"
         lists = ("addresses", "notReadyAddresses")

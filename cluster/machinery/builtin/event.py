@@ -1,4 +1,4 @@
-"""Event: two views of one object, core/v1 and events.k8s.io/v1, that lives under a lease."""
+"""Event. core/v1 and events.k8s.io/v1 are views of one object, which expires with a lease."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class EventStrategy(Strategy):
     creates_on_update = True
 
     def fields(self, obj: Object) -> dict[str, str]:
-        """`source` is the component, wherever the event says it."""
+        """Add `source`, from source.component or reportingComponent."""
         found = super().fields(obj)
         source = (obj.get("source") or {}).get("component")
         return found | {"source": source or obj.get("reportingComponent") or ""}

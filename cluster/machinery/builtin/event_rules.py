@@ -1,4 +1,4 @@
-"""What an Event must say: more where it is written as events.k8s.io/v1. Paths are core/v1's."""
+"""Validates Events, more strictly for events.k8s.io/v1. Error paths are those of core/v1."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _core(event: Object) -> Object:
 
 
 def validate(event: Object, errors: ErrorList) -> None:
-    """An event stands in the namespace of what it is about."""
+    """Require an event to be in the namespace of its object."""
     core = _core(event)
     space = (core.get("involvedObject") or {}).get("namespace") or ""
     own = (core.get("metadata") or {}).get("namespace") or ""
@@ -27,7 +27,7 @@ def validate(event: Object, errors: ErrorList) -> None:
 
 
 def _reported(event: Object, is_core: bool, errors: ErrorList) -> None:
-    """Whoever sets eventTime must say who reports, what was done and why."""
+    """Require a reporter, an action and a reason for events that set eventTime."""
     path = "reportingComponent" if is_core else "reportingController"
     controller = event.get("reportingComponent") or ""
     if not controller:
@@ -55,7 +55,7 @@ _LASTING = (
 
 
 def validate_new(event: Object, errors: ErrorList) -> None:
-    """Times and counts are in the series alone."""
+    """Validate a new events.k8s.io/v1 event, which must not use the legacy times and count."""
     validate(event, errors)
     core, name = _core(event), event["metadata"].get("name") or ""
     errors.all_invalid("metadata.name", name, formats.subdomain(name))
@@ -81,7 +81,7 @@ def _series(event: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """An event may go on; what it tells stays."""
+    """Allow changes to the series, but not to the event's content."""
     after, before = _core(new), _core(old)
     if after.get("series") != before.get("series"):
         _series(after, errors)

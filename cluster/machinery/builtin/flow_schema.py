@@ -1,4 +1,4 @@
-"""FlowSchema: which priority level the requests that it matches belong to."""
+"""FlowSchema: assigns matching requests to a priority level."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Precedence 1000."""
+    """Default the precedence to 1000."""
     default_zero(part(obj, "spec"), "matchingPrecedence", 1000)
 
 

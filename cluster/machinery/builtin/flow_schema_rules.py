@@ -1,4 +1,4 @@
-"""Which requests a FlowSchema may match."""
+"""Validates FlowSchemas."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 MAX_PRECEDENCE = 10_000
 MANDATORY = ("exempt", "catch-all")
-"""The server makes them itself."""
+"""The server creates these schemas itself."""
 _VERBS = (
     "create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch",
 )  # fmt: skip
@@ -15,7 +15,7 @@ _METHODS = ("ByNamespace", "ByUser")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Who is matched, before whom, and where it goes."""
+    """Validate the precedence, the priority level and the rules."""
     spec = spec_of(obj)
     _precedence(spec.get("matchingPrecedence", 0), obj["metadata"].get("name"), errors)
     level = (spec.get("priorityLevelConfiguration") or {}).get("name") or ""
@@ -97,7 +97,7 @@ def _named(found: Object, is_account: bool, path: str, errors: ErrorList) -> Non
 
 
 def _some(rule: Object, name: str, missing: str, things: str, path: str, errors: ErrorList) -> bool:
-    """Whether there are values that are no wildcard. `things`: what they are called."""
+    """Return whether the list has values other than a wildcard. `things` is used in messages."""
     found = rule.get(name) or []
     if not found:
         errors.required(f"{path}.{name}", missing)
@@ -153,7 +153,7 @@ def _wrong_path(url: str) -> str:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What the server relies on stays."""
+    """Forbid changes to the spec of a mandatory schema."""
     name = new["metadata"].get("name")
     if name in MANDATORY and spec_of(new) != spec_of(old):
         errors.invalid("spec", spec_of(new), f"spec of '{name}' must equal the fixed value")
@@ -161,7 +161,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def validate_conditions(new: Object, old: Object, errors: ErrorList) -> None:
-    """One of each type; priority levels have the same."""
+    """Require unique condition types. Also used for priority levels."""
     status, seen = new.get("status") or {}, set[str]()
     if status == (old.get("status") or {}):
         return

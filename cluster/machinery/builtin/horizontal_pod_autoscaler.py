@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscaler; v1 is validated and printed as the v2 that it is."""
+"""HorizontalPodAutoscaler. A v1 object is converted to v2 for validation and printing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TARGET_CPU_PERCENT = 80
 
 
 def apply_defaults(obj: Object) -> None:
-    """At least one replica, and 80% of CPU where nothing else is asked for."""
+    """Default to at least one replica and, without metrics, to 80 % CPU utilization."""
     spec = part(obj, "spec")
     default(spec, "minReplicas", 1)
     target = {"type": "Utilization", "averageUtilization": TARGET_CPU_PERCENT}
@@ -42,7 +42,7 @@ def _scaling_rules(rules: Object, policies: list[tuple[str, int]], window_s: int
 
 
 def apply_old_defaults(obj: Object) -> None:
-    """v1: at least one replica, and 80% of CPU unless other metrics are asked for."""
+    """Apply the same defaults to a v1 object."""
     spec = part(obj, "spec")
     default(spec, "minReplicas", 1)
     if METRICS not in ((obj.get("metadata") or {}).get("annotations") or {}):
@@ -71,7 +71,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 def _targets_text(metrics: list[Any], current: list[Any]) -> str:
-    """`cpu: 12%/80%`, two of them at most."""
+    """Format at most two targets, such as `cpu: 12%/80%`."""
     shown = [_target_text(m, current[i] if i < len(current) else {}) for i, m in enumerate(metrics)]
     if not shown:
         return "<none>"

@@ -1,4 +1,4 @@
-"""Ingress: rules by host and path, and where they lead."""
+"""Ingress: routes hosts and paths to backends."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _BAD_SUFFIXES = ("/..", "/.")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Something to lead to, by paths that can be told apart."""
+    """Require rules or a default backend, and validate both."""
     spec = spec_of(obj)
     if not spec.get("rules") and spec.get("defaultBackend") is None:
         text = "either `defaultBackend` or `rules` must be specified"
@@ -42,7 +42,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """If the class is said in two places, it is the same."""
+    """Also require the class annotation to match `ingressClassName` if both are set."""
     validate(obj, errors)
     annotation = (obj["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
     if annotation is not None and spec_of(obj).get("ingressClassName") not in (None, annotation):
@@ -51,7 +51,7 @@ def validate_new(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Where it can be reached."""
+    """Validate the load balancer status."""
     status = new.get("status") or {}
     if status != (old.get("status") or {}):
         path = "status.loadBalancer.ingress"

@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Parameters are cluster-scoped."""
+    """Default the scope of parameters to Cluster."""
     parameters = (obj.get("spec") or {}).get("parameters")
     if parameters is not None:
         default_unset(parameters, "scope", "Cluster")
@@ -23,7 +23,7 @@ MAX_CONTROLLER = 250
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """A controller's name is a domain with a path."""
+    """Require the controller name to be a domain-prefixed path."""
     controller, path = spec_of(obj).get("controller") or "", "spec.controller"
     if len(controller) > MAX_CONTROLLER:
         errors.too_long(path, MAX_CONTROLLER)
@@ -35,7 +35,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_reference(found: Object, path: str, errors: ErrorList) -> None:
-    """Any object of a group."""
+    """Validate a typed object reference."""
     group = found.get("apiGroup")
     if group is not None:
         errors.all_invalid(f"{path}.apiGroup", group, formats.subdomain(group))
@@ -62,7 +62,7 @@ def _scope(parameters: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The controller stays."""
+    """Forbid changes to the controller."""
     metadata.immutable(new, old, "spec.controller", errors)
 
 

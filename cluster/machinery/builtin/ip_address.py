@@ -1,4 +1,4 @@
-"""IPAddress: an address that a Service has."""
+"""IPAddress: an address that is allocated to a Service."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The holder stays."""
+    """Forbid changes to `parentRef`."""
     metadata.immutable(new, old, "spec.parentRef", errors)
 
 

@@ -1,4 +1,4 @@
-"""Job: completions, and what its failures mean."""
+"""Job: defaults, columns and the generated selector."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MAX_INT32 = 2**31 - 1
 
 
 def apply_defaults(obj: Object) -> None:
-    """One completion; six retries; labels are the template's."""
+    """Default to one completion, six retries and the template's labels."""
     spec = default_template(obj)
     if spec.get("completions") is None and spec.get("parallelism") is None:
         spec["completions"] = 1
@@ -103,7 +103,7 @@ class JobStrategy(WorkloadStrategy):
     orphans = True
 
     def prepare_create(self, obj: Object) -> None:
-        """Unless the selector is the client's own, it selects by the job's uid alone."""
+        """Unless the selector is manual, select pods by the Job's UID."""
         super().prepare_create(obj)
         if not obj["spec"].get("manualSelector"):
             _select_own_pods(obj)
@@ -119,14 +119,14 @@ class JobStrategy(WorkloadStrategy):
 
 
 def _show_labels_of_pods(job: Object) -> None:
-    """Unless it has labels of its own."""
+    """Copy the template's labels to a Job that has none."""
     labels = (job["spec"]["template"].get("metadata") or {}).get("labels")
     if labels and not job["metadata"].get("labels"):
         job["metadata"]["labels"] = dict(labels)
 
 
 def _select_own_pods(job: Object) -> None:
-    """What the client has set of this stays, and is refused if it is something else."""
+    """Add the generated labels. Conflicting client values are kept, so validation rejects them."""
     spec, uid = job["spec"], job["metadata"]["uid"]
     labels = dict.fromkeys(UID_LABELS, uid)
     labels |= dict.fromkeys(NAME_LABELS, job["metadata"].get("name", ""))

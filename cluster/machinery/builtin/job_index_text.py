@@ -1,4 +1,4 @@
-"""Indexes of a Job's pods as text: "1,3-5,7"."""
+"""Parses a Job's index lists, such as `1,3-5,7`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _MAX_DIGITS = 18
 
 
 def count(text: str, completions: int) -> int:
-    """How many there are. ValueError: they are not in order, or none of the Job's."""
+    """Return the number of indexes. Raises ValueError if they are unordered or out of range."""
     total, last = 0, None
     for low, high in intervals(text, completions):
         if last is not None and last >= low:
@@ -19,7 +19,7 @@ def count(text: str, completions: int) -> int:
 
 
 def intervals(text: str, completions: int) -> Iterator[tuple[int, int]]:
-    """The first and the last of each."""
+    """Yield the first and last index of each interval."""
     for part in text.split(",") if text else ():
         bounds = part.split("-")
         if len(bounds) > 2:
@@ -41,7 +41,7 @@ def _index(text: str, completions: int) -> int:
 
 
 def first_common(one: str, other: str, completions: int) -> int | None:
-    """The first index that stands in both; None as well if either cannot be read."""
+    """Return the first index that is in both lists. Returns None if either list is invalid."""
     try:
         left, right = list(intervals(one, completions)), list(intervals(other, completions))
     except ValueError:

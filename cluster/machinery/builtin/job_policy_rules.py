@@ -1,4 +1,4 @@
-"""The policies of a Job: what the failures of its pods mean, and when it has succeeded."""
+"""Validates a Job's pod failure policy and success policy."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _OPERATORS = ("In", "NotIn")
 
 
 def _one_of(path: str, value: str | None, supported: tuple[str, ...], errors: ErrorList) -> None:
-    """One that is missing is told which there are."""
+    """Validate an enum. The error for a missing value lists the valid ones."""
     if not value:
         listed = " ".join(f'"{each}"' for each in supported)
         errors.required(path, f"valid values: [{listed}]")

@@ -1,4 +1,4 @@
-"""What may stand in a Job, and what may change in it."""
+"""Validates Jobs and updates to them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spe
 
 MAX_INDEXED = 100_000
 MAX_OF_MANY = 10_000
-"""Pods at once, and failed indexes, of a Job with more completions than MAX_INDEXED."""
+"""Limit on parallelism and failed indexes for a Job with more than MAX_INDEXED completions."""
 MAX_MANAGER_BYTES = 63
 UID_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
 NAME_LABELS = ("job-name", "batch.kubernetes.io/job-name")
@@ -22,7 +22,7 @@ _REPLACEMENT = ("Failed", "TerminatingOrFailed")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Numbers, policies, the template, and the selector that finds its pods."""
+    """Validate the counts, policies, template and selector."""
     spec = spec_of(obj)
     selector = spec.get("selector")
     if selector is not None and not spec.get("manualSelector"):
@@ -39,7 +39,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def _own_labels(obj: Object, selector: Object, errors: ErrorList) -> None:
-    """Those that the server sets find the pods of this job alone."""
+    """Require the generated labels, which ensure that only this Job's pods are selected."""
     found = ((spec_of(obj).get("template") or {}).get("metadata") or {}).get("labels") or {}
     own = dict.fromkeys(UID_LABELS, obj["metadata"].get("uid") or "")
     own |= dict.fromkeys(NAME_LABELS, obj["metadata"].get("name") or "")
@@ -56,7 +56,7 @@ def _own_labels(obj: Object, selector: Object, errors: ErrorList) -> None:
 
 
 def _hostnames(obj: Object, spec: Object, errors: ErrorList) -> None:
-    """Pods of indexed jobs are named by job and index."""
+    """Check that the highest index gives a valid pod hostname."""
     completions = spec.get("completions") or 0
     if spec.get("completionMode") != "Indexed" or completions < 1:
         return
@@ -68,7 +68,7 @@ def _hostnames(obj: Object, spec: Object, errors: ErrorList) -> None:
 
 
 def validate_spec(spec: Object, path: str, errors: ErrorList) -> None:
-    """All but the selector, which templates of jobs have not."""
+    """Validate everything except the selector, which Job templates do not have."""
     for name in _COUNTS:
         errors.not_negative(f"{path}.{name}", spec.get(name))
     _indexes(spec, path, errors)
@@ -87,7 +87,7 @@ def validate_spec(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _restart(policy: str | None, fails: bool, path: str, errors: ErrorList) -> None:
-    """`fails`: whether there is a policy for failures."""
+    """Validate the restart policy. `fails` says whether there is a pod failure policy."""
     if policy in (None, "", "Always"):
         errors.required(path, 'valid values: "OnFailure", "Never"')
     elif policy not in ("OnFailure", "Never"):
@@ -138,7 +138,7 @@ def _indexed(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _many(spec: Object, path: str, errors: ErrorList) -> None:
-    """The status of the job has to hold every index."""
+    """Apply the stricter limits for many completions. The status must fit every index."""
     if spec.get("maxFailedIndexes") is None:
         detail = f"must be specified when completions is above {MAX_INDEXED}"
         errors.required(f"{path}.maxFailedIndexes", detail)
@@ -157,7 +157,7 @@ _PLACEMENT = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """A job's identity stays; while it waits its pods may get other places and resources."""
+    """Forbid most changes. A suspended Job can change its pods' placement and resources."""
     after, before = spec_of(new), spec_of(old)
     if after is not before and after != before:
         for name in _FIXED:
@@ -170,7 +170,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _completions(after: Object, before: Object, errors: ErrorList) -> None:
-    """Indexed jobs grow and shrink, if parallelism goes along."""
+    """Allow an indexed Job to be scaled if completions and parallelism change together."""
     now, path = after.get("completions"), "spec.completions"
     if after.get("completionMode") != "Indexed":
         errors.invalid(path, now, IMMUTABLE)
@@ -179,7 +179,7 @@ def _completions(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _template(template: Object, old: Object, errors: ErrorList) -> None:
-    """Of a job that waits, labels and annotations may change, and what pods ask for."""
+    """Allow a suspended Job to change labels, annotations, placement and resources."""
     if not _is_waiting(old):
         errors.invalid("spec.template", template, IMMUTABLE)
         return
@@ -189,14 +189,14 @@ def _template(template: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _is_waiting(job: Object) -> bool:
-    """Suspended, and no pod of it is left."""
+    """Return whether the Job is suspended and has no active pods."""
     status = job.get("status") or {}
     at_rest = not status.get("startTime") or meta.condition_is(job, "Suspended")
     return bool(spec_of(job).get("suspend") and at_rest and not status.get("active"))
 
 
 def _with_what_may_change(before: Object, after: Object) -> Object:
-    """The old pod with the places and the resources of the new one."""
+    """Return the old pod spec with the placement and resources of the new one."""
     pod = {k: v for k, v in before.items() if k not in (*_PLACEMENT, "affinity")}
     pod |= {name: after[name] for name in _PLACEMENT if name in after}
     affinity = {k: v for k, v in (before.get("affinity") or {}).items() if k != "nodeAffinity"}

@@ -1,7 +1,7 @@
-"""How the status of a Job may go on, whoever manages it: an end is final, and pods are counted
-first.
+"""Validates Job status updates, from any controller.
 
-Rules look at what a write changes, for a change of the spec may break them until the next one.
+Terminal conditions are final, and all pods must be counted first. The rules check only what a write
+changes, because a spec change can violate them until the next status update.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def _uncounted(pods: Object, errors: ErrorList) -> None:
 def _conditions(
     now: set[str], was: set[str], changed: set[str], spec: Object, errors: ErrorList
 ) -> None:
-    """An end is announced first, and none is taken back."""
+    """Require the interim condition before a terminal one, and forbid removing either."""
     for one, other, detail in _CLASHES:
         if {one, other} <= now and changed & {one, other}:
             errors.wrong(_CONDITIONS, detail)
@@ -90,7 +90,7 @@ def _conditions(
 
 
 def _counters(status: Object, before: Object, spec: Object, errors: ErrorList) -> None:
-    """Jobs that can shrink may have fewer successes."""
+    """Forbid decreasing counters. Only an elastic indexed Job can lose successes."""
     shrinks = (
         spec.get("completionMode") == "Indexed"
         and spec.get("completions") == spec.get("parallelism")
@@ -123,7 +123,7 @@ def _times(new: Object, old: Object, now: set[str], changed: set[str], errors: E
 
 
 def _ended(status: Object, changed: set[str], spec: Object, errors: ErrorList) -> None:
-    """A job that is over has no pods left, and all are counted."""
+    """Require that a finished Job has no active, terminating or uncounted pods."""
     for name in ("active", "terminating"):
         if changed & {"end", name} and (status.get(name) or 0) > 0:
             errors.invalid(f"status.{name}", status[name], f"{name}>0 is invalid for finished job")

@@ -1,4 +1,4 @@
-"""What a file of this package says of its kind."""
+"""The description that each module of this package provides for its kind."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from cluster.machinery.meta import Object
 
-if TYPE_CHECKING:  # these look kinds up themselves
+if TYPE_CHECKING:  # avoids an import cycle
     from cluster.machinery.printing.columns import Printer
     from cluster.machinery.strategy import Strategy
     from cluster.machinery.validation.field import ErrorList
@@ -16,20 +16,20 @@ if TYPE_CHECKING:  # these look kinds up themselves
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuiltIn:
-    """All but the fields. `KINDS` of each file has one by resource, "apps/v1/deployments"."""
+    """The behaviour of a kind. Each module's `KINDS` has one per resource key."""
 
     strategy: Strategy | None = None
-    """None: the store keeps no such objects."""
+    """None if objects of this kind are not stored."""
     apply_defaults: Callable[[Object], None] | None = None
-    """Fills in what the object leaves out, in place; twice changes nothing more."""
+    """Sets defaults in place. It is idempotent."""
     validate: Callable[[Object, ErrorList], None] | None = None
     validate_update: Callable[[Object, Object, ErrorList], None] | None = None
-    """On an update, with the new object and the old one, besides `validate`."""
+    """Called with the new and the old object on update, in addition to `validate`."""
     validate_new: Callable[[Object, ErrorList], None] | None = None
-    """On a new object, instead of `validate`."""
+    """Called on create, instead of `validate`."""
     validate_write: Callable[[Object, Object, ErrorList, str], None] | None = None
-    """On an update through the subresource that is named last, instead of the others."""
+    """Called on update instead of the other validators. The last argument is the subresource."""
     printer: Printer | None = None
-    """None: the name and the time of creation."""
+    """If None, tables show the name and the creation time."""
     warning: str = ""
-    """For clients that use the resource."""
+    """A warning for clients that use the resource."""

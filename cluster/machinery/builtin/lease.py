@@ -1,7 +1,7 @@
-"""Lease: one that counts its terms claims a key for the term that goes on.
+"""Lease. A Lease that counts its transitions also claims a key for the current term.
 
-The key is put and deleted in the transactions that change who holds the Lease, so whether it is
-there tells, in any transaction, whether that term goes on (`cluster.storage.fencing`).
+The key is created and deleted in the transactions that change the holder. Any transaction can
+therefore test whether a term is still current (see `cluster.storage.fencing`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(lease: Object, errors: ErrorList) -> None:
-    """Durations last, and transitions are counted from zero."""
+    """Require a positive duration and a transition count that is not negative."""
     spec = lease.get("spec") or {}
     duration = spec.get("leaseDurationSeconds")
     if duration is not None and duration <= 0:

@@ -1,4 +1,4 @@
-"""LimitRange: what containers, pods and claims of a namespace may ask for."""
+"""LimitRange: bounds on the resources of a namespace's containers, pods and claims."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Containers are limited to the maximum, and request their limit or the minimum."""
+    """Default the limit to the maximum, and the request to the limit or else the minimum."""
     part(obj, "spec").setdefault("limits", [])
     for item in items(part(obj, "spec"), "limits"):
         if item.get("type") != "Container":
@@ -24,7 +24,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Bounds are in order: min, default request, default, max."""
+    """Require min <= default request <= default <= max."""
     seen: set[str] = set()
     for at, item in enumerate(spec_of(obj).get("limits") or ()):
         path, type_ = f"spec.limits[{at}]", item.get("type") or ""
@@ -75,11 +75,11 @@ _ORDER = (
     ("min", "default", "min value {0} is greater than default value {1}", "default", "min"),
     ("default", "max", "default value {0} is greater than max value {1}", "default", "max"),
 )  # fmt: skip
-"""Lower bound, higher one, what is said, where, and which of the two is shown there."""
+"""Rows of: lower bound, upper bound, message, error path, and the value to show."""
 
 
 def _ordered(name: str, own: dict[str, str], path: str, errors: ErrorList) -> None:
-    """`own`: the bounds of this resource."""
+    """Check the order of `own`, the bounds of one resource."""
     for low, high, text, at, shown in _ORDER:
         if low in own and high in own and quantity.parse(own[low]) > quantity.parse(own[high]):
             told = text.format(quantity.canonical(own[low]), quantity.canonical(own[high]))
@@ -93,7 +93,7 @@ def _ordered(name: str, own: dict[str, str], path: str, errors: ErrorList) -> No
 
 
 def _ratio(own: dict[str, str], path: str, errors: ErrorList) -> None:
-    """How much more than it requests a container may use: no more than the bounds allow."""
+    """Require a limit-to-request ratio between 1 and max/min."""
     ratio = own["maxLimitRequestRatio"]
     shown, milli = quantity.canonical(ratio), quantity.milli(ratio)
     if milli < 1000:
@@ -104,7 +104,7 @@ def _ratio(own: dict[str, str], path: str, errors: ErrorList) -> None:
 
 
 class LimitStrategy(CreatableByUpdate):
-    """One without a name gets one."""
+    """Generates a name for a LimitRange that has none."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

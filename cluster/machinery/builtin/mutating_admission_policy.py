@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicy: expressions that change what is written."""
+"""MutatingAdmissionPolicy: CEL expressions that modify objects during admission."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _PATCHES = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """What is matched, and how it is changed; expressions are compiled elsewhere."""
+    """Validate the match rules and mutations. Expressions are compiled elsewhere."""
     spec = obj.get("spec") or {}
     validate_shared(spec, errors)
     no_deletions(spec.get("matchConstraints") or {}, "spec.matchConstraints", errors)
@@ -26,7 +26,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def no_deletions(match: Object, path: str, errors: ErrorList) -> None:
-    """What is deleted cannot be changed."""
+    """Reject the DELETE operation, which has no object to mutate."""
     for rule in match.get("resourceRules") or ():
         for operation in rule.get("operations") or ():
             if operation not in _OPERATIONS:

@@ -11,7 +11,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Which policy, with which parameters, for what."""
+    """Validate the policy name, parameters and match rules."""
     spec = obj.get("spec") or {}
     validate_bound(spec, errors)
     no_deletions(spec.get("matchResources") or {}, "spec.matchResources", errors)

@@ -17,7 +17,7 @@ NAME_LABEL = "kubernetes.io/metadata.name"
 
 
 def apply_defaults(obj: Object) -> None:
-    """Phase Active, and the label that selectors find it by."""
+    """Default the phase to Active, and add the name label."""
     default(part(obj, "status"), "phase", "Active")
     name = (obj.get("metadata") or {}).get("name")
     if name:
@@ -25,7 +25,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Who holds it has a proper name."""
+    """Validate the finalizer names."""
     path = "spec.finalizers"
     for name in spec_of(obj).get("finalizers") or ():
         errors.all_invalid(path, name, formats.qualified_name(name))
@@ -33,7 +33,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Only the deletion of a namespace ends its phase."""
+    """Require the phase to be Terminating during deletion, and Active otherwise."""
     phase = (new.get("status") or {}).get("phase") or ""
     if phase == ((old.get("status") or {}).get("phase") or ""):
         return
@@ -84,7 +84,7 @@ class NamespaceStrategy(Strategy):
 
 def _label(obj: Object) -> None:
     metadata = obj["metadata"]
-    if metadata.get("name"):  # validation misses it
+    if metadata.get("name"):  # validation reports a missing name
         metadata["labels"] = (metadata.get("labels") or {}) | {NAME_LABEL: metadata["name"]}
 
 

@@ -1,4 +1,4 @@
-"""NetworkPolicy: which connections the pods that it selects may have."""
+"""NetworkPolicy: the connections that the selected pods are allowed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Ingress always, Egress where there are rules for it; all pods, if none are named."""
+    """Default to all pods and to Ingress, plus Egress if there are egress rules."""
     spec = part(obj, "spec")
     part(spec, "podSelector")
     for rule in [*items(spec, "ingress"), *items(spec, "egress")]:
@@ -31,7 +31,7 @@ _TYPES = ("Ingress", "Egress")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Peers, ports and directions."""
+    """Validate the peers, ports and policy types."""
     spec = spec_of(obj)
     selectors.validate(spec.get("podSelector") or {}, "spec.podSelector", errors)
     for name, peers in (("ingress", "from"), ("egress", "to")):
@@ -62,7 +62,7 @@ def _port(found: Object, path: str, errors: ErrorList) -> None:
 
 
 def _end(port: int | str | None, end: int, path: str, errors: ErrorList) -> None:
-    """Of a range of ports."""
+    """Validate the end of a port range."""
     if port is None:
         errors.invalid(path, end, "may not be specified when `port` is not specified")
     elif isinstance(port, str):

@@ -1,4 +1,4 @@
-"""Node: it registers itself, with its status."""
+"""Node. A node registers itself, including its status."""
 
 from __future__ import annotations
 
@@ -14,9 +14,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Everything that the node has may be allocated. Its first network has a field of its own, as
-    when there was only one.
-    """
+    """Default allocatable to capacity, and keep `podCIDR` and `podCIDRs` consistent."""
     spec = obj.get("spec") or {}
     first, all_ = spec.get("podCIDR"), spec.get("podCIDRs")
     if first and (not all_ or all_[0] != first):
@@ -32,7 +30,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(node: Object, errors: ErrorList) -> None:
-    """Upstream looks for taints below the metadata when it says what is wrong with them."""
+    """Validate a node. As upstream, errors in taints are reported under `metadata`."""
     spec = node.get("spec") or {}
     annotations = (node.get("metadata") or {}).get("annotations")
     if annotations:
@@ -45,13 +43,13 @@ def validate(node: Object, errors: ErrorList) -> None:
 
 
 def validate_new(node: Object, errors: ErrorList) -> None:
-    """The same, and that it has swap if it speaks of it."""
+    """Also validate the swap status."""
     validate(node, errors)
     nodes.validate_swap(node.get("status") or {}, errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Addresses for pods and the provider's id may be set once."""
+    """Allow pod CIDRs and the provider ID to be set only once."""
     after, before = new.get("spec") or {}, old.get("spec") or {}
     nodes.validate_addresses((new.get("status") or {}).get("addresses") or [], errors)
     for name, word in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
@@ -124,7 +122,7 @@ class NodeStrategy(Strategy):
 
 
 def _without_configuration(new: Object, old: Object) -> None:
-    """Kubelets are configured by files alone: what is left of the other way is dropped."""
+    """Drop the fields of the removed dynamic kubelet configuration."""
     for part, name in (("spec", "configSource"), ("status", "config")):
         if name in (new.get(part) or ()) and name not in (old.get(part) or ()):
             del new[part][name]

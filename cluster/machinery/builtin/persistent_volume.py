@@ -1,4 +1,4 @@
-"""PersistentVolume, and what it shares with claims."""
+"""PersistentVolume, and the code that it shares with claims."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spe
 
 
 def apply_defaults(obj: Object) -> None:
-    """Retain, Filesystem, Pending."""
+    """Default to the Retain policy, the Filesystem mode and the Pending phase."""
     spec = part(obj, "spec")
     default(spec, "persistentVolumeReclaimPolicy", "Retain")
     spec.setdefault("volumeMode", "Filesystem")
@@ -36,7 +36,7 @@ _WITH_OPTIONS = frozenset(
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """The spec, and an old annotation that some sources know."""
+    """Validate the spec and the legacy mount options annotation."""
     spec, meta_ = spec_of(obj), obj.get("metadata") or {}
     persistent_volumes.validate_spec(spec, meta_.get("name") or "", "spec", errors)
     if _OPTIONS in (meta_.get("annotations") or ()) and not spec.keys() & _WITH_OPTIONS:
@@ -45,7 +45,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Where the data is never changes, nor who reaches it."""
+    """Forbid changes to the volume source, mode and node affinity."""
     after, before = spec_of(new), spec_of(old)
     if _sources(after, before) != _sources(before, before):
         text = "spec.persistentvolumesource is immutable after creation"
@@ -62,7 +62,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _sources(spec: Object, before: Object) -> Object:
-    """What may not change: all but a secret for growing the volume, which may come later."""
+    """Return the immutable source fields. The expansion Secret may be added later."""
     found = {name: value for name, value in spec.items() if name in persistent_volumes.SOURCES}
     if found.get("csi") and "controllerExpandSecretRef" not in (before.get("csi") or {}):
         found["csi"] = {k: v for k, v in found["csi"].items() if k != "controllerExpandSecretRef"}
@@ -79,7 +79,7 @@ _RENAMED = {
 
 
 def _same_nodes(new: Any, old: Any) -> bool:
-    """Equal, or with the newer name of a label."""
+    """Return whether two node affinities are equal, allowing for renamed topology labels."""
     if isinstance(new, dict) and isinstance(old, dict):
         renamed = "key" in new and _RENAMED.get(old.get("key", "")) == new["key"]
         left = {**old, "key": new["key"]} if renamed else old
@@ -140,7 +140,7 @@ ATTRIBUTES_CLASS = Column("VolumeAttributesClass")
 
 
 class VolumeStrategy(Strategy):
-    """Persistent volumes and their claims."""
+    """The strategy of PersistentVolumes and their claims."""
 
     selectable = ("name",)
     has_status = True
@@ -154,14 +154,14 @@ class VolumeStrategy(Strategy):
 
 
 class PersistentVolumeStrategy(VolumeStrategy):
-    """The status says since when the volume is in its phase."""
+    """Records the time of the last phase transition."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
         obj["status"]["lastPhaseTransitionTime"] = obj["metadata"]["creationTimestamp"]
 
     def stamp(self, new: Object, old: Object, now_s: float) -> None:
-        """Unless the client says it."""
+        """Set the transition time, unless the client has set a new one."""
         after, before = new.get("status") or {}, old.get("status") or {}
         given, known = (s.get("lastPhaseTransitionTime") for s in (after, before))
         if after.get("phase") != before.get("phase"):

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaim: it grows, and changes little else once it is bound."""
+"""PersistentVolumeClaim. Once it is bound, it can grow, but little else can change."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Filesystem, Pending."""
+    """Default to the Filesystem mode and the Pending phase."""
     part(obj, "spec").setdefault("volumeMode", "Filesystem")
     default(part(obj, "status"), "phase", "Pending")
 
@@ -30,12 +30,12 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Modes and an amount of storage."""
+    """Validate the access modes and the storage request."""
     claims.validate_spec(spec_of(obj), "spec", errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Binding fills in the volume; a bound claim may grow."""
+    """Allow setting the volume name, and expanding a bound claim."""
     claim_updates.validate(new, old, errors)
     claim_updates.validate_status(new.get("status") or {}, errors)
 
@@ -63,11 +63,11 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 _COPIED = ("apiGroup", "kind", "name")
 _KNOWN = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
-"""What `dataSource` could name before there was `dataSourceRef`; all else was ignored."""
+"""The only kinds that `dataSource` supported before `dataSourceRef`. Others were ignored."""
 
 
 class ClaimStrategy(VolumeStrategy):
-    """Two fields say where the first data comes from: clients may know only one of them."""
+    """Keeps `dataSource` and `dataSourceRef` consistent, since clients may know only one."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
@@ -80,7 +80,7 @@ class ClaimStrategy(VolumeStrategy):
 
 
 def _settle_sources(spec: Object, before: Object) -> None:
-    """Drop what upstream ignores, and fill in the one field from the other."""
+    """Drop the sources that upstream ignores, and fill in each field from the other."""
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if reference and reference.get("namespace") and before.get("dataSourceRef") is None:
         reference = None

@@ -1,6 +1,6 @@
-"""Pod: a status of its own from the start, and graceful deletion.
+"""Pod: initial status, subresources and graceful deletion.
 
-What templates of pods have too is in `defaulting.pods` and `validation.pods`.
+Code shared with pod templates is in `defaulting.pods` and `validation.pods`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """A pod itself: on top of its spec, requests follow limits, and links are enabled."""
+    """Apply the spec's defaults. For pods only, also default requests and service links."""
     spec = part(obj, "spec")
     apply_spec(spec)
     if spec["terminationGracePeriodSeconds"] < 0:
@@ -51,7 +51,7 @@ def _requests_follow_limits(container: Object) -> None:
 
 
 def validate(pod: Object, errors: ErrorList) -> None:
-    """A new pod."""
+    """Validate a new pod."""
     spec = pod.get("spec") or {}
     pods.validate(pod, errors)
     annotated_profiles.match(pod, "spec", errors)
@@ -94,7 +94,7 @@ def row(pod: meta.Object, now_s: float) -> Cells:
 
 
 class _Story:
-    """Reads container statuses into the few words that a person wants."""
+    """Summarizes container statuses for the STATUS, READY and RESTARTS columns."""
 
     def __init__(self, pod: meta.Object) -> None:
         spec, status = pod.get("spec", {}), pod.get("status", {})
@@ -117,7 +117,7 @@ class _Story:
             self._read_deletion()
 
     def _read_init_containers(self, total: int) -> bool:
-        """Whether one of them still has to end; the first such decides the reason."""
+        """Return whether an init container is unfinished. The first such one sets the reason."""
         for index, container in enumerate(self._status.get("initContainerStatuses") or []):
             self._count_restarts(container, sidecar=container["name"] in self._sidecars)
             state = container.get("state") or {}
@@ -233,7 +233,7 @@ class PodStrategy(Strategy):
         _keep_observed_generations(status, before)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """`/ephemeralcontainers` and `/resize` write their part of the spec alone."""
+        """`/ephemeralcontainers` and `/resize` write only their part of the spec."""
         spec = new.get("spec") or {}
         keep(new, old, "status")
         for name in CLIENTS_METADATA:
@@ -251,7 +251,7 @@ class PodStrategy(Strategy):
             new["metadata"]["generation"] = generation
 
     def grace_s(self, obj: Object, asked_s: int | None) -> int:
-        """None for pods that no kubelet runs: unscheduled ones and finished ones."""
+        """Return the grace period. It is zero for unscheduled and finished pods."""
         spec, status = obj.get("spec") or {}, obj.get("status") or {}
         if not spec.get("nodeName") or status.get("phase") in FINISHED:
             return 0
@@ -261,7 +261,7 @@ class PodStrategy(Strategy):
 
 
 def _keep_observed_generations(status: Object, before: Object) -> None:
-    """Who does not know the field does not clear it."""
+    """Keep observedGeneration if the client omits it. Older clients do not know the field."""
     if before.get("observedGeneration"):
         status.setdefault("observedGeneration", before["observedGeneration"])
     known = {c.get("type"): c.get("observedGeneration") for c in before.get("conditions") or ()}
@@ -271,7 +271,7 @@ def _keep_observed_generations(status: Object, before: Object) -> None:
 
 
 def _same_addresses(status: Object) -> None:
-    """`podIP` is the first of `podIPs`; where they differ it counts, as it was there first."""
+    """Make `podIP` the first of `podIPs`. If they differ, the older field `podIP` wins."""
     one, several = status.get("podIP"), status.get("podIPs")
     first = several[0].get("ip") if several else None
     if one and one != first:
@@ -281,7 +281,7 @@ def _same_addresses(status: Object) -> None:
 
 
 def _resize(kept: Object, asked: Object) -> None:
-    """Take over resources and resize policies; containers that are others are refused later."""
+    """Copy resources and resize policies. Validation later rejects a changed container list."""
     keep(kept, asked, "resources")
     for kind in ("containers", "initContainers"):
         new, old = asked.get(kind) or [], kept.get(kind) or []

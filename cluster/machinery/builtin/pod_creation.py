@@ -1,4 +1,4 @@
-"""What the server adds to a new pod beside defaults, since it follows from several fields."""
+"""Fields of a new pod that the server derives from several other fields."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ GATED = {
 
 
 def first_status(pod: Object) -> Object:
-    """Until someone runs the pod."""
+    """Return the status of a pod that no kubelet has reported on yet."""
     spec = pod.get("spec") or {}
     status: Object = {"phase": "Pending", "qosClass": qos.class_of(spec)}
     if spec.get("schedulingGates"):
@@ -27,9 +27,7 @@ def first_status(pod: Object) -> Object:
 
 
 def select_own_labels(pod: Object) -> None:
-    """`matchLabelKeys` and `mismatchLabelKeys` name labels of the pod: their values become part of
-    the selectors.
-    """
+    """Add the pod's values for `matchLabelKeys` and `mismatchLabelKeys` to the selectors."""
     spec, labels = pod.get("spec") or {}, pod["metadata"].get("labels") or {}
     for constraint in spec.get("topologySpreadConstraints") or ():
         _select(constraint, labels)
@@ -57,7 +55,7 @@ def _select(term: Object, labels: Object) -> None:
 
 
 def take_annotated_profiles(pod: Object) -> None:
-    """AppArmor profiles of containers that only an annotation names get into their fields."""
+    """Copy AppArmor profiles from legacy annotations to the containers' fields."""
     annotations, spec = pod["metadata"].get("annotations"), pod.get("spec") or {}
     if not annotations or (spec.get("os") or {}).get("name") == "windows":
         return

@@ -1,4 +1,4 @@
-"""PodDisruptionBudget: how many of the pods that it selects may be missing."""
+"""PodDisruptionBudget: how many of the selected pods may be unavailable."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """One of the two bounds."""
+    """Allow only one of `minAvailable` and `maxUnavailable`."""
     spec = spec_of(obj)
     if spec.get("minAvailable") is not None and spec.get("maxUnavailable") is not None:
         text = "minAvailable and maxUnavailable cannot be both set"
@@ -35,7 +35,7 @@ _COUNTS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPo
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What the controller counts."""
+    """Validate the status counters and conditions."""
     status = new.get("status") or {}
     if status != (old.get("status") or {}):
         conditions.validate(status.get("conditions") or [], "status.conditions", errors)

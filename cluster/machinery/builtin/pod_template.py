@@ -1,4 +1,4 @@
-"""PodTemplate: a template by itself."""
+"""PodTemplate: a standalone pod template."""
 
 from __future__ import annotations
 
@@ -14,12 +14,10 @@ from cluster.machinery.validation.templates import validate_template
 
 
 def apply_defaults(obj: Object) -> None:
-    """The PodTemplate kind."""
     apply_template(part(obj, "template"))
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """The PodTemplate kind."""
     validate_template(obj.get("template") or {}, "template", errors)
 
 

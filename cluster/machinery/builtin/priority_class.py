@@ -1,4 +1,4 @@
-"""PriorityClass: the priority of pods by name."""
+"""PriorityClass: a named pod priority."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Preempts."""
+    """Default to preempting pods of lower priority."""
     default_unset(obj, "preemptionPolicy", "PreemptLowerPriority")
 
 
@@ -23,7 +23,7 @@ SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critica
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Names and values of the system are its own."""
+    """Reserve the `system-` prefix and the highest values for the system classes."""
     name, value = (obj.get("metadata") or {}).get("name") or "", obj.get("value", 0)
     if name.startswith(SYSTEM_PREFIX):
         if wrong := _unlike_the_system(name, value, bool(obj.get("globalDefault"))):
@@ -51,7 +51,7 @@ def _unlike_the_system(name: str, value: int, is_default: bool) -> str:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Pods carry the value, so it stays."""
+    """Forbid changes to the value and the preemption policy, which pods have copied."""
     if new.get("value", 0) != old.get("value", 0):
         errors.forbidden("value", "may not be changed in an update.")
     metadata.immutable(new, old, "preemptionPolicy", errors)

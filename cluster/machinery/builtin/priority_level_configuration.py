@@ -1,4 +1,4 @@
-"""PriorityLevelConfiguration: how many requests are served at a time, and who queues."""
+"""PriorityLevelConfiguration: the concurrency share and queues of a priority level."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Thirty shares, nothing lent; queues of fifty where there are queues."""
+    """Default to 30 shares, no lending and a queue length of 50."""
     spec = part(obj, "spec")
     if spec.get("type") == "Exempt":
         exempt = part(spec, "exempt")
@@ -42,7 +42,7 @@ _OLD_ANNOTATION = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares"
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Limited levels say how; one alone is exempt."""
+    """Require settings for limited levels. Only the level `exempt` can be exempt."""
     spec, name = spec_of(obj), obj["metadata"].get("name")
     type_, limited, exempt = spec.get("type") or "", spec.get("limited"), spec.get("exempt")
     if _OLD_ANNOTATION in (obj["metadata"].get("annotations") or {}):
@@ -97,7 +97,7 @@ MAX_HASH_BITS = 60
 
 
 def _queues(queuing: Object, path: str, errors: ErrorList) -> None:
-    """A flow is dealt a hand of the queues, by the bits of one hash."""
+    """Validate the queues. A flow's hand of queues must be derivable from one hash."""
     for name in ("queueLengthLimit", "queues", "handSize"):
         if queuing.get(name, 0) <= 0:
             errors.invalid(f"{path}.{name}", queuing.get(name, 0), "must be positive")
@@ -116,7 +116,7 @@ EXEMPT, CATCH_ALL = "exempt", "catch-all"
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What the server relies on stays, but for the shares of what is exempt."""
+    """Forbid changes to mandatory levels, except for the shares of the exempt level."""
     name, after, before = new["metadata"].get("name"), spec_of(new), spec_of(old)
     if name == CATCH_ALL and after != before:
         errors.invalid("spec", after, f"spec of '{name}' must equal the fixed value")

@@ -1,4 +1,4 @@
-"""ReplicaSet: as many pods as asked for."""
+"""ReplicaSet: a fixed number of identical pods."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """One replica."""
+    """Default to one replica."""
     default(default_template(obj), "replicas", 1)
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Selector and template."""
+    """Validate the selector and the template."""
     spec = spec_of(obj)
     errors.not_negative("spec.replicas", spec.get("replicas"))
     errors.not_negative("spec.minReadySeconds", spec.get("minReadySeconds"))
-    if validate_selector(spec, "deployment", errors):  # so upstream calls it
+    if validate_selector(spec, "deployment", errors):  # upstream's message says "deployment"
         validate_template(spec, errors)
         validate_no_deadline(spec, "ReplicaSet", errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The selector stays; counters are sound."""
+    """Forbid changes to the selector, and validate the status counters."""
     validate_selector_update(new, old, errors)
     check_replicas(new, old, errors)
 
@@ -65,7 +65,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class ReplicaStrategy(WorkloadStrategy):
-    """Replica sets and replication controllers."""
+    """The strategy of ReplicaSets and ReplicationControllers."""
 
     selectable = ("status.replicas",)
 

@@ -15,7 +15,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """One replica; labels and selector are the template's."""
+    """Default to one replica, and take the labels and the selector from the template."""
     spec = part(obj, "spec")
     template = spec.get("template")
     if template is not None:
@@ -54,7 +54,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class ControllerStrategy(ReplicaStrategy):
-    """Replication controllers."""
+    """Orphans the pods by default when the controller is deleted."""
 
     orphans = True
 

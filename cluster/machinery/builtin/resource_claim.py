@@ -1,4 +1,4 @@
-"""ResourceClaim: devices that pods ask for; templates of claims share its rules."""
+"""ResourceClaim: a request for devices. Claim templates share its validation."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def default_requests(spec: Object) -> None:
 
 
 def apply_defaults(obj: Object) -> None:
-    """One device a request."""
+    """Default to one device per request."""
     default_requests(part(obj, "spec"))
 
 
@@ -35,12 +35,12 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """What is asked for."""
+    """Validate the device requests."""
     device_requests.validate(spec_of(obj).get("devices") or {}, "spec.devices", errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What is asked for never changes; what is given may."""
+    """Forbid changes to the spec, and validate the allocation."""
     metadata.immutable(new, old, "spec", errors)
     if new.get("status") != old.get("status"):
         device_allocations.validate(new, old, errors)

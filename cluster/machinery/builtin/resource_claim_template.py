@@ -1,4 +1,4 @@
-"""ResourceClaimTemplate: a claim for each pod that names it."""
+"""ResourceClaimTemplate: creates a claim for each pod that references it."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """As a claim."""
+    """Apply a claim's defaults to the template."""
     default_requests(part(part(obj, "spec"), "spec"))
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """As a claim."""
+    """Validate the template like a claim."""
     inner = spec_of(obj).get("spec") or {}
     claims.template_metadata(spec_of(obj).get("metadata") or {}, "spec.metadata", errors)
     device_requests.validate(inner.get("devices") or {}, "spec.spec.devices", errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What is asked for never changes."""
+    """Forbid changes to the spec."""
     metadata.immutable(new, old, "spec", errors)
 
 

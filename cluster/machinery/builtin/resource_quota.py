@@ -1,4 +1,4 @@
-"""ResourceQuota: what the objects of a namespace may use together."""
+"""ResourceQuota: limits on the total usage of a namespace."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _SCOPES = {
     "Terminating": _COMPUTE,
     "VolumeAttributesClass": {"persistentvolumeclaims", "requests.storage"},
 }
-"""What a quota of this scope can count."""
+"""The resources that a quota can track in each scope."""
 _WITH_VALUES = ("PriorityClass", "VolumeAttributesClass")
 _OPPOSITES = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Amounts are not negative, counts are whole, scopes are known."""
+    """Validate the amounts and scopes. Object counts must be integers."""
     spec, status = spec_of(obj), obj.get("status") or {}
     _amounts(spec.get("hard"), "spec.hard", errors)
     _amounts(status.get("hard"), "status.hard", errors)
@@ -51,7 +51,7 @@ def _amounts(amounts: Object | None, path: str, errors: ErrorList) -> None:
 
 
 def _miscounted(spec: Object, scope: str) -> list[str]:
-    """What the quota counts although its scope has none."""
+    """Return the quota's resources that the scope cannot track."""
     counted = _SCOPES.get(scope)
     if counted is None:
         return []
@@ -115,7 +115,7 @@ def _operator(entry: Object, scope: str, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What a quota counts stays."""
+    """Forbid changes to the scopes."""
     if {*(spec_of(new).get("scopes") or ())} != {*(spec_of(old).get("scopes") or ())}:
         errors.invalid("spec.scopes", spec_of(new).get("scopes"), "field is immutable")
 

@@ -1,4 +1,4 @@
-"""ResourceSlice: devices that a driver has on a node."""
+"""ResourceSlice: devices that a driver publishes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """An amount that is not said is none."""
+    """Default missing amounts to zero."""
     spec = spec_of(obj)
     for device in spec.get("devices") or ():
         _amounts(device.get("capacity"))
@@ -28,12 +28,12 @@ def _amounts(found: Object | None) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Whose devices they are, where they are, and what they are."""
+    """Validate the driver, the pool, the node selection and the devices."""
     device_slices.validate(spec_of(obj), "spec", errors)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """A slice stays where it is."""
+    """Forbid changes to the pool, driver and node."""
     for name in ("pool.name", "driver", "nodeName"):
         metadata.immutable(new, old, f"spec.{name}", errors)
 
@@ -55,12 +55,12 @@ class SliceOfDevices(SpecOnly):
     selectable = ("spec.nodeName", "spec.driver")
 
     def prepare_create(self, obj: Object) -> None:
-        """Tolerations may be for a time only: taints say since when they are there."""
+        """Timestamp the device taints, because tolerations can be limited in time."""
         super().prepare_create(obj)
         _date_taints(obj, obj["metadata"]["creationTimestamp"])
 
     def stamp(self, new: Object, old: Object, now_s: float) -> None:
-        """As for a new object."""
+        """Timestamp new device taints."""
         _date_taints(new, meta.format_time(now_s))
 
 

@@ -1,4 +1,4 @@
-"""Role and ClusterRole: what may be done."""
+"""Role and ClusterRole: sets of permissions."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Rules of a namespace."""
+    """Validate a Role's rules."""
     for at, rule in enumerate(obj.get("rules") or ()):
         _rule(rule, True, f"rules[{at}]", errors)
 
 
 def validate_cluster_role(obj: Object, errors: ErrorList) -> None:
-    """Rules of the cluster, or which others are gathered."""
+    """Validate a ClusterRole's rules and its aggregation rule."""
     for at, rule in enumerate(obj.get("rules") or ()):
         _rule(rule, False, f"rules[{at}]", errors)
     aggregation = obj.get("aggregationRule")

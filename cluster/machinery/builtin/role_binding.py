@@ -1,4 +1,4 @@
-"""RoleBinding and ClusterRoleBinding: who has a role."""
+"""RoleBinding and ClusterRoleBinding: grant a role to subjects."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ RBAC_GROUP = "rbac.authorization.k8s.io"
 
 
 def apply_defaults(obj: Object) -> None:
-    """Users and groups, and the role, are of the RBAC group."""
+    """Default the API group of users, groups and the role to the RBAC group."""
     default(part(obj, "roleRef"), "apiGroup", RBAC_GROUP)
     for subject in items(obj, "subjects"):
         if subject.get("kind") in ("User", "Group"):
@@ -28,12 +28,12 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """A role of the namespace or the cluster."""
+    """Validate a RoleBinding, which refers to a Role or a ClusterRole."""
     _binding(obj, ("Role", "ClusterRole"), errors)
 
 
 def validate_cluster_role_binding(obj: Object, errors: ErrorList) -> None:
-    """A role of the cluster."""
+    """Validate a ClusterRoleBinding, which refers to a ClusterRole."""
     _binding(obj, ("ClusterRole",), errors)
 
 
@@ -52,7 +52,7 @@ def _binding(obj: Object, kinds: tuple[str, ...], errors: ErrorList) -> None:
 
 
 def _subject(subject: Object, path: str, errors: ErrorList, *, namespaced: bool) -> None:
-    """An account without a namespace is of the binding's own."""
+    """Validate a subject. A service account defaults to the namespace of a RoleBinding."""
     kind, group = subject.get("kind"), subject.get("apiGroup") or ""
     name = subject.get("name")
     if not name:
@@ -72,7 +72,7 @@ def _subject(subject: Object, path: str, errors: ErrorList, *, namespaced: bool)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Who may do what changes; what they may, does not."""
+    """Forbid changes to `roleRef`. Subjects can change."""
     if new.get("roleRef") != old.get("roleRef"):
         errors.invalid("roleRef", new.get("roleRef"), "cannot change roleRef")
 

@@ -1,4 +1,4 @@
-"""RuntimeClass: the handler that runs a pod, and what it costs."""
+"""RuntimeClass: a runtime handler, with its overhead and scheduling constraints."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """The handler is a label; what it costs and where it runs are as in pods."""
+    """Require the handler to be a DNS label. Overhead and scheduling follow the pod rules."""
     handler = obj.get("handler") or ""
     if handler:
         errors.all_invalid("handler", handler, formats.label(handler))
@@ -41,7 +41,7 @@ def _scheduling(found: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The handler stays."""
+    """Forbid changes to the handler."""
     metadata.immutable(new, old, "handler", errors)
 
 

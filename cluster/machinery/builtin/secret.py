@@ -1,4 +1,4 @@
-"""Secret: its type says which keys it must have."""
+"""Secret. Its type determines the required keys."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Type Opaque; `stringData`, which can only be written, goes into `data` and wins there."""
+    """Default the type to Opaque, and merge the write-only `stringData` over `data`."""
     default(obj, "type", "Opaque")
     for key, text in (obj.pop("stringData", None) or {}).items():
         part(obj, "data")[key] = base64.b64encode(str(text).encode()).decode()
@@ -33,7 +33,7 @@ _NEEDED = {
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Keys, size, and what the type asks for."""
+    """Validate the keys, the size and the requirements of the type."""
     data = obj.get("data") or {}
     for key in data:
         errors.all_invalid(f"data[{key}]", key, formats.config_key(key))
@@ -60,7 +60,7 @@ def _by_type(obj: Object, data: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The type never changes; an immutable one keeps its data."""
+    """Forbid changes to the type, and to the data of an immutable Secret."""
     metadata.immutable(new, old, "type", errors)
     frozen(new, old, ("data",), errors)
 

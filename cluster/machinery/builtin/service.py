@@ -1,4 +1,4 @@
-"""Service: cluster IPs and node ports are claimed, kept over updates, and released."""
+"""Service: allocates cluster IPs and node ports, keeps them across updates and releases them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ AFFINITY_TIMEOUT_S = 10800
 
 
 def apply_defaults(obj: Object) -> None:
-    """Type, affinity, traffic policies and ports; addresses are the registry's business."""
+    """Default the type, affinity, traffic policies and ports. The registry assigns addresses."""
     spec = part(obj, "spec")
     default(spec, "sessionAffinity", "None")
     default(spec, "type", "ClusterIP")
@@ -96,7 +96,7 @@ PORT_CLAIMS = keys.CLAIMS + "servicenodeports/"
 
 class Pick(Protocol):
     def __call__(self, kind: str, family: str = "") -> str:
-        """A free value; `family`: of an address."""
+        """Return a free value. `family` applies to addresses."""
         ...
 
 
@@ -111,7 +111,7 @@ class ServiceStrategy(Strategy):
         return {"loadBalancer": {}}
 
     def prepare_update(self, new: Object, old: Object) -> None:
-        """A client that sends back an older manifest keeps what was allocated."""
+        """Keep the allocated addresses and ports if the client omits them."""
         super().prepare_update(new, old)
         spec, before = new["spec"], old["spec"]
         if _wants_ip(spec) and _wants_ip(before):
@@ -120,7 +120,7 @@ class ServiceStrategy(Strategy):
                     spec[name] = before[name]
             is_changed = spec.get("clusterIP") != before.get("clusterIP")
             if is_changed and spec.get("clusterIPs") == before.get("clusterIPs"):
-                spec["clusterIPs"] = [spec["clusterIP"]]  # the one that old clients know
+                spec["clusterIPs"] = [spec["clusterIP"]]  # older clients set only this field
         if _wants_ports(spec) and _wants_ports(before):
             _keep_ports(spec, before)
         if has_health_port(spec) and has_health_port(before) and not spec.get(_HEALTH_PORT):
@@ -165,7 +165,7 @@ _HEALTH_PORT = "healthCheckNodePort"
 
 
 def _drop_what_the_old_type_needed(spec: Object, before: Object) -> None:
-    """A change of type takes along fields that the client left as they were (as upstream)."""
+    """On a change of type, drop unchanged fields that the new type does not use, as upstream."""
     for uses, names in _USED:
         is_left = all(spec.get(name) == before.get(name) for name in names)
         if is_left and uses(before) and not uses(spec):
@@ -190,7 +190,7 @@ def _wants_ports(spec: Object) -> bool:
 
 
 def _may_have_ports(spec: Object) -> bool:
-    """Even those that get none by themselves may name some."""
+    """Return whether node ports can be set, even if automatic allocation is off."""
     return spec.get("type") in ("NodePort", "LoadBalancer")
 
 
@@ -203,15 +203,15 @@ _USED: tuple[tuple[Callable[[Object], bool], tuple[str, ...]], ...] = (
     (is_balanced, ("allocateLoadBalancerNodePorts",)),
     (is_balanced, ("loadBalancerClass",)),
 )
-"""Which services use these fields."""
+"""Groups of fields, each with a predicate for the Services that use it."""
 
 
 def _assign_ips(
     spec: Object, old: Object | None, pick: Pick, families: Sequence[str], errors: ErrorList
 ) -> None:
-    """One of each family that the Service has. `families`: those of the cluster."""
+    """Assign one address per IP family of the Service. `families` are the cluster's."""
     if spec.get("clusterIP") and not spec.get("clusterIPs"):
-        spec["clusterIPs"] = [spec["clusterIP"]]  # clients that know both say both
+        spec["clusterIPs"] = [spec["clusterIP"]]  # newer clients set both fields
     service_families.settle(spec, old, families, errors)
     if not errors and not is_headless(spec):
         listed = list(spec.get("clusterIPs") or ())
@@ -221,7 +221,7 @@ def _assign_ips(
 
 
 def _refuse_shared_ports(spec: Object, errors: ErrorList) -> None:
-    """One node port leads to one port, which may speak several protocols."""
+    """Reject a node port that maps to several ports. One port can have several protocols."""
     led_to: dict[int, int] = {}
     for at, port in enumerate(spec.get("ports") or ()):
         number = port.get("nodePort")
@@ -241,7 +241,7 @@ def _shared_port(spec: Object, port: Object, pick: Pick) -> int:
 
 
 def _keep_ports(spec: Object, before: Object) -> None:
-    """Ports that the client did not number anew, by their names."""
+    """Keep the node ports that the client omitted, matching ports by name."""
     known = {port.get("name") or "": port.get("nodePort") for port in before.get("ports") or ()}
     used = {port.get("nodePort") for port in spec.get("ports") or ()}
     for port in spec.get("ports") or ():

@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spe
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """One range, or one of each family."""
+    """Require one range, or one per IP family."""
     cidrs, path = spec_of(obj).get("cidrs") or [], "spec.cidrs"
     if not cidrs:
         errors.required(path, "at least one CIDR required")
@@ -28,7 +28,7 @@ def validate_new(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """The ranges stay; one of the other family may be added."""
+    """Forbid changes to the ranges, except for adding one of the other IP family."""
     now, before = spec_of(new).get("cidrs") or [], spec_of(old).get("cidrs") or []
     grows = (len(before), len(now)) == (1, 2)
     if len(now) != len(before) and not grows:

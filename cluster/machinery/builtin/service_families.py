@@ -1,7 +1,7 @@
-"""IP families and cluster IPs of a Service: what it may ask for, and what it gets, as upstream.
+"""Validates and defaults the IP families and cluster IPs of a Service like upstream (pure).
 
-A Service asks by `ipFamilyPolicy`, `ipFamilies` and `clusterIPs`; what it leaves out follows from
-the others, from the Service before and from the families of the cluster. Pure.
+A Service can set `ipFamilyPolicy`, `ipFamilies` and `clusterIPs`. Omitted fields are derived from
+the others, from the previous version of the Service and from the cluster's families.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _SECONDARY = {"clusterIPs": "cluster IP", "ipFamilies": "IP family"}
 
 
 def addresses(spec: Object) -> list[str]:
-    """Services of old clients name one only."""
+    """Return the cluster IPs. Older clients set only `clusterIP`."""
     return spec.get("clusterIPs") or [a for a in (spec.get("clusterIP"),) if a]
 
 
@@ -76,10 +76,12 @@ def _check_their_families(listed: list[str], families: list[str], errors: ErrorL
 
 
 def settle(spec: Object, old: Object | None, offered: Sequence[str], errors: ErrorList) -> None:
-    """Fill in policy and families. `old`: the spec before; `offered`: the families of the cluster,
-    the primary one first."""
+    """Fill in the policy and the families.
+
+    `old` is the previous spec. `offered` lists the cluster's families, primary first.
+    """
     if old is not None and _prefers_as_before(spec, old):
-        return  # a cluster that got another family changes no Service by itself
+        return  # adding a family to the cluster does not change existing Services
     has_pods = bool(spec.get("selector")) or not is_headless(spec)
     if spec.get("ipFamilyPolicy") is None:
         usual = SINGLE if has_pods else REQUIRE
@@ -107,7 +109,7 @@ def _prefers_as_before(spec: Object, old: Object) -> bool:
 
 
 def _release(spec: Object, old: Object, errors: ErrorList) -> None:
-    """The policy alone says that the secondary address goes."""
+    """Release the secondary address if only the policy was changed to SingleStack."""
     policy = spec["ipFamilyPolicy"]
     for name, secondary in _SECONDARY.items():
         now, before = spec.get(name) or [], old.get(name) or []
@@ -127,7 +129,7 @@ def _refuse_two(spec: Object, errors: ErrorList) -> None:
 
 
 def _inferred(spec: Object, offered: Sequence[str], errors: ErrorList) -> list[str]:
-    """The families that are asked for, by name or by address."""
+    """Return the families that the Service requests, by name or through its addresses."""
     families, listed = list(spec.get("ipFamilies") or ()), spec.get("clusterIPs") or []
     for at in range(len(families), 0 if is_headless(spec) else len(listed)):
         family = ip_families.of(listed[at])
@@ -159,7 +161,7 @@ def _completed(policy: str, families: list[str], can_have: Sequence[str]) -> lis
 
 
 def check_change(new: Object, old: Object, errors: ErrorList) -> None:
-    """The primary address and family stay; the secondary ones come and go by the policy."""
+    """Forbid changes to the primary address and family. Secondary ones follow the policy."""
     if is_headless(new) and is_headless(old):
         return
     before = addresses(old)

@@ -1,4 +1,4 @@
-"""What may stand in a Service, and what may change in it. Its addresses: `service_families`."""
+"""Validates Services and updates to them. Addresses are validated in `service_families`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def is_balanced(spec: Object) -> bool:
 
 
 def is_reachable(spec: Object) -> bool:
-    """From outside of the cluster."""
+    """Return whether the Service is reachable from outside the cluster."""
     kind = spec.get("type")
     return kind in ("LoadBalancer", "NodePort") or (
         kind == "ClusterIP" and bool(spec.get("externalIPs"))
@@ -31,12 +31,12 @@ def is_reachable(spec: Object) -> bool:
 
 
 def has_health_port(spec: Object) -> bool:
-    """Load balancers ask there which nodes have endpoints."""
+    """Return whether load balancers need a port on which to check nodes for endpoints."""
     return is_balanced(spec) and spec.get("externalTrafficPolicy") == "Local"
 
 
 def validate(service: Object, errors: ErrorList) -> None:
-    """Type, ports, addresses, affinity and policies."""
+    """Validate the type, ports, addresses, affinity and policies."""
     spec, annotations = service.get("spec") or {}, service["metadata"].get("annotations")
     _by_type(spec, errors)
     _ports(spec, errors)
@@ -65,7 +65,7 @@ def _by_type(spec: Object, errors: ErrorList) -> None:
 
 
 def _external_name(spec: Object, errors: ErrorList) -> None:
-    """A name elsewhere, and no address here."""
+    """Require an external name, and forbid the address fields."""
     for name in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
         if spec.get(name) or (name == "clusterIPs" and spec.get("clusterIP")):
             errors.forbidden(f"spec.{name}", "may not be set for ExternalName services")
@@ -206,7 +206,7 @@ def _balanced_only(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _annotations(annotations: Object, spec: Object, errors: ErrorList) -> None:
-    """Older forms of fields."""
+    """Validate the legacy annotations."""
     mode = annotations.get(_MODE)
     if mode is not None and annotations.get(_HINTS, mode) != mode:
         detail = f"must match annotations[{_HINTS}] when both are specified"
@@ -223,7 +223,7 @@ def _annotations(annotations: Object, spec: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """A cluster address stays as long as the service has one."""
+    """Forbid changes to an assigned cluster IP and to the load balancer class."""
     after, before = new.get("spec") or {}, old.get("spec") or {}
     if "ExternalName" not in (after.get("type"), before.get("type")):
         service_families.check_change(after, before, errors)
@@ -251,7 +251,7 @@ def _status(service: Object, errors: ErrorList) -> None:
 
 
 def balancer_address(entry: Object, path: str, errors: ErrorList) -> None:
-    """What a load balancer got: an address or a name. Ingresses have them, too."""
+    """Validate a load balancer's IP address or hostname. Also used for Ingresses."""
     if address := entry.get("ip"):
         errors.all_invalid(f"{path}.ip", address, formats.ip_address(address))
     if name := entry.get("hostname"):

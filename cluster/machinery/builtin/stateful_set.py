@@ -1,4 +1,4 @@
-"""StatefulSet: pods with an identity and volumes that stay."""
+"""StatefulSet: pods with stable identities and volumes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """One replica, in order, claims kept."""
+    """Default to one replica, ordered pod management and retained claims."""
     spec = default_template(obj)
     default(spec, "podManagementPolicy", "OrderedReady")
     strategy = part(spec, "updateStrategy")
@@ -42,7 +42,7 @@ def apply_defaults(obj: Object) -> None:
     default(spec, "replicas", 1)
     default(spec, "revisionHistoryLimit", REVISION_HISTORY)
     for claim in items(spec, "volumeClaimTemplates"):
-        claim.update(apiVersion="v1", kind="PersistentVolumeClaim")  # shown, whatever was sent
+        claim.update(apiVersion="v1", kind="PersistentVolumeClaim")  # upstream always returns these
         default_unset(part(claim, "spec"), "volumeMode", "Filesystem")
         default(part(claim, "status"), "phase", "Pending")
 
@@ -51,7 +51,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Selector, template and policies."""
+    """Validate the selector, template and policies."""
     spec = spec_of(obj)
     policy = spec.get("podManagementPolicy")
     if not policy:
@@ -74,7 +74,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """Its claims too, which never change."""
+    """Also validate the service name and the claim templates, which are immutable."""
     validate(obj, errors)
     if name := spec_of(obj).get("serviceName"):
         errors.all_invalid("spec.serviceName", name, formats.label(name))
@@ -105,8 +105,10 @@ def _stateful_strategy(strategy: Object, errors: ErrorList) -> None:
 
 
 def _as_made(spec: Object) -> Object:
-    """The spec with the pod as the controller makes it: with volumes for its claims, so that
-    mounts find them, and names of its own.
+    """Return the spec with the pod template as the controller will complete it.
+
+    Claim templates become volumes, so that mounts can refer to them. The controller sets the
+    hostname and subdomain.
     """
     template = spec.get("template") or {}
     pod = {k: v for k, v in (template.get("spec") or {}).items() if k not in _OWN_NAMES}
@@ -129,7 +131,7 @@ _STATEFUL_MAY_CHANGE = {
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Identity and storage of a stateful set never change."""
+    """Forbid changes to the fields that determine identity and storage."""
     after, before = spec_of(new), spec_of(old)
     fixed = (after.keys() | before.keys()) - _STATEFUL_MAY_CHANGE
     if any(after.get(name) != before.get(name) for name in fixed):

@@ -1,4 +1,4 @@
-"""StorageClass: who provisions volumes, and how."""
+"""StorageClass: a provisioner and its parameters."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Delete, Immediate."""
+    """Default to the Delete policy and to Immediate binding."""
     obj.setdefault("reclaimPolicy", "Delete")
     obj.setdefault("volumeBindingMode", "Immediate")
 
@@ -21,7 +21,7 @@ _MODES = ("Immediate", "WaitForFirstConsumer")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Provisioner, policy, mode, and where volumes may be."""
+    """Validate the provisioner, reclaim policy, binding mode and topologies."""
     class_parameters.driver(obj.get("provisioner"), "provisioner", errors)
     class_parameters.parameters(obj.get("parameters") or {}, "parameters", errors)
     if obj.get("reclaimPolicy") not in (None, "", "Delete", "Retain"):
@@ -35,7 +35,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def _topologies(terms: list[Object], errors: ErrorList) -> None:
-    """Each says something, and something else than the others."""
+    """Reject empty and duplicate topology terms."""
     known: list[dict[str, set[str]]] = [{}]
     for at, term in enumerate(terms):
         path, values = f"allowedTopologies[{at}].matchLabelExpressions", dict[str, set[str]]()
@@ -60,7 +60,7 @@ def _expression(entry: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What existing volumes came from stays true."""
+    """Forbid changes to the fields that existing volumes were provisioned with."""
     for name in ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"):
         metadata.immutable(new, old, name, errors)
 

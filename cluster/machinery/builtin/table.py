@@ -1,4 +1,4 @@
-"""Every built-in kind, and which of them are served."""
+"""The table of all built-in kinds and of the resources that are served."""
 
 from __future__ import annotations
 
@@ -165,5 +165,5 @@ def _trimmed(name: str) -> Resource:
 
 
 def strategy(resource: Resource) -> Strategy:
-    """Of a served resource; KeyError for others."""
+    """Return the strategy of a stored resource. Raises KeyError for others."""
     return STORED[f"{resource.api_version}/{resource.plural}"]

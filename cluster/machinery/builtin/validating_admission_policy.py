@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: expressions that refuse what is written."""
+"""ValidatingAdmissionPolicy: CEL expressions that can reject a write."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Failure refuses."""
+    """Default the failure policy to Fail."""
     spec = part(obj, "spec")
     default_unset(spec, "failurePolicy", "Fail")
     if spec.get("matchConstraints") is not None:
@@ -31,7 +31,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate_shared(spec: Object, errors: ErrorList) -> None:
-    """What policies of either kind say: what they match, with which parameters and variables."""
+    """Validate the match rules, parameters and variables that both kinds of policy have."""
     errors.one_of("spec.failurePolicy", spec.get("failurePolicy"), FAILURE_POLICIES)
     if spec.get("paramKind") is not None:
         _kind(spec["paramKind"], "spec.paramKind", errors)
@@ -88,7 +88,7 @@ def _variable(variable: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """What it matches and what it says of that; expressions are compiled elsewhere."""
+    """Validate the policy's structure. Expressions are compiled elsewhere."""
     spec = spec_of(obj)
     validate_shared(spec, errors)
     validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or []
@@ -131,7 +131,7 @@ def _validation(validation: Object, path: str, errors: ErrorList) -> None:
 
 
 def _annotation(annotation: Object, name: str, path: str, errors: ErrorList) -> None:
-    """`name`: with that of the policy, as it stands in the audit log."""
+    """Validate an audit annotation. `name` is its key, prefixed with the policy's name."""
     errors.all_invalid(f"{path}.key", name, formats.qualified_name(name))
     value, place = (annotation.get("valueExpression") or "").strip(), f"{path}.valueExpression"
     if not value:
@@ -141,7 +141,7 @@ def _annotation(annotation: Object, name: str, path: str, errors: ErrorList) -> 
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What its controller says of it."""
+    """Validate the status."""
     status = new.get("status") or {}
     if status == (old.get("status") or {}):
         return
@@ -154,7 +154,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def printer(part: str) -> Printer:
-    """Of a kind of policy that does its work by the entries of `part`."""
+    """Return the printer for a kind of policy whose rules are in the field `part`."""
     title = Column(part.capitalize(), "integer")
     return Printer((NAME, title, Column("ParamKind"), AGE), partial(_row, part))
 

@@ -16,7 +16,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """What the policy matches."""
+    """Apply the defaults of the match rules."""
     match = part(obj, "spec").get("matchResources")
     if match is not None:
         default_match_resources(match)
@@ -26,7 +26,7 @@ _ACTIONS = ("Audit", "Deny", "Warn")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Which policy, and what happens when it is broken."""
+    """Validate the policy reference and the validation actions."""
     spec = spec_of(obj)
     actions = spec.get("validationActions") or []
     if not actions:
@@ -46,7 +46,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_bound(spec: Object, errors: ErrorList) -> None:
-    """Policy, parameters and resources of a binding of either kind."""
+    """Validate the policy name, parameters and match rules of either kind of binding."""
     name = spec.get("policyName")
     if not name:
         errors.required("spec.policyName")
@@ -59,7 +59,7 @@ def validate_bound(spec: Object, errors: ErrorList) -> None:
 
 
 def _parameters(found: Object, path: str, errors: ErrorList) -> None:
-    """One by its name, or all that a selector finds."""
+    """Validate a parameter reference, which has either a name or a selector."""
     name, selector = found.get("name") or "", found.get("selector")
     if name:
         errors.all_invalid(f"{path}.name", name, formats.path_segment(name))

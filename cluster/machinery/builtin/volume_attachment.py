@@ -14,14 +14,14 @@ from cluster.machinery.validation.volume_sources import driver_name
 
 
 def apply_defaults(obj: Object) -> None:
-    """Those of the volume that it brings with it."""
+    """Apply the defaults of an inline volume spec."""
     source = spec_of(obj).get("source") or {}
     if source.get("inlineVolumeSpec") is not None:
         volumes.apply_source(source["inlineVolumeSpec"])
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Who attaches what to which node."""
+    """Validate the attacher, the source and the node name."""
     spec = spec_of(obj)
     driver_name(spec.get("attacher") or "", "spec.attacher", errors)
     _source(spec.get("source") or {}, "spec.source", errors)
@@ -65,7 +65,7 @@ def _status(status: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Nothing of the spec changes."""
+    """Forbid changes to the spec."""
     metadata.immutable(new, old, "spec", errors)
 
 

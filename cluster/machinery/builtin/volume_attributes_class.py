@@ -1,4 +1,4 @@
-"""VolumeAttributesClass: parameters of volumes that may change."""
+"""VolumeAttributesClass: the mutable parameters of a volume."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Driver and parameters."""
+    """Validate the driver name and the parameters."""
     found = obj.get("parameters") or {}
     class_parameters.driver(obj.get("driverName"), "driverName", errors)
     class_parameters.parameters(found, "parameters", errors)
@@ -21,7 +21,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Neither changes."""
+    """Forbid changes to the driver name and the parameters."""
     for name in ("driverName", "parameters"):
         if (new.get(name) or None) != (old.get(name) or None):
             errors.forbidden(name, f"updates to {name} are forbidden.")

@@ -35,7 +35,7 @@ def default_service_port(holder: Any) -> None:
 
 
 def apply_defaults(obj: Object) -> None:
-    """Equivalent requests of any scope, ten seconds, and failure refuses."""
+    """Default to the Equivalent match policy, any scope, a 10 s timeout and failing closed."""
     for webhook in items(obj, "webhooks"):
         default_selectors(webhook)
         default_unset(webhook, "failurePolicy", "Fail")
@@ -53,7 +53,7 @@ _REVIEWS = ("v1", "v1beta1")
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Names that differ, rules, and somewhere to call."""
+    """Validate the names, rules and client configurations of the webhooks."""
     seen: set[str] = set()
     for at, webhook in enumerate(obj.get("webhooks") or ()):
         path, name = f"webhooks[{at}]", webhook.get("name") or ""
@@ -65,7 +65,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def _reviews(versions: list[str], path: str, errors: ErrorList) -> None:
-    """One that the server speaks is among them."""
+    """Require at least one AdmissionReview version that the server supports."""
     known = ", ".join(_REVIEWS)
     if not versions:
         errors.required(path, f"must specify one of {known}")

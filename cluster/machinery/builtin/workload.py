@@ -1,4 +1,4 @@
-"""What the kinds that make pods from a template have in common."""
+"""Code shared by the kinds that create pods from a template."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def default_template(obj: Object) -> Object:
 
 
 def validate_template(spec: Object, errors: ErrorList) -> None:
-    """Pods of workloads always start again."""
+    """Validate the template, whose restart policy must be Always."""
     pod = templates.validate(spec, errors)
     if pod.get("restartPolicy") != "Always":
         errors.not_supported(
@@ -34,8 +34,9 @@ def validate_template(spec: Object, errors: ErrorList) -> None:
 def validate_selector(
     spec: Object, kind: str, errors: ErrorList, unclear: str = "invalid label selector"
 ) -> bool:
-    """It must be there, select something, and select the template. False: it is `unclear`, so
-    nothing can be said of the template.
+    """Require a non-empty selector that matches the template.
+
+    Returns False if the selector is invalid. The template is then not validated.
     """
     selector = spec.get("selector")
     if selector is None:
@@ -48,7 +49,7 @@ def validate_selector(
 
 
 def is_clear(selector: Object, kind: str, errors: ErrorList) -> bool:
-    """Whether its keys, values and operators are right."""
+    """Return whether the selector's keys, values and operators are valid."""
     before = len(errors)
     selectors.validate(selector, "spec.selector", errors)
     found = len(errors) == before
@@ -58,7 +59,7 @@ def is_clear(selector: Object, kind: str, errors: ErrorList) -> bool:
 
 
 def validate_match(spec: Object, errors: ErrorList) -> None:
-    """A selector that is missing selects nothing."""
+    """Require the selector to match the template's labels. A missing one matches nothing."""
     selector = spec.get("selector")
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or None
     if selector is None or not matching.from_object(selector).matches(labels or {}):
@@ -74,7 +75,7 @@ def validate_no_deadline(spec: Object, kind: str, errors: ErrorList) -> None:
 
 
 def number(value: int | str) -> int:
-    """The count or the percentage; 0 of what is neither."""
+    """Return the count or the percentage, or 0 if the value is neither."""
     if isinstance(value, int):
         return value
     digits = value.removesuffix("%")
@@ -82,14 +83,14 @@ def number(value: int | str) -> int:
 
 
 def validate_share(value: int | str, path: str, errors: ErrorList, *, of_all: bool = True) -> None:
-    """A count or a percentage, `of_all`: of what there is, so no more than 100%."""
+    """Validate a count or a percentage. With `of_all`, it must not exceed 100 %."""
     errors.all_invalid(path, value, formats.percent_or_count(value))
     if of_all and intstr.is_percent(value) and number(value) > 100:
         errors.invalid(path, value, "must not be greater than 100%")
 
 
 def validate_selector_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """A selector never changes."""
+    """Forbid changes to the selector."""
     metadata.immutable(new, old, "spec.selector", errors)
 
 
@@ -101,7 +102,7 @@ TEMPLATE_COLUMNS = (
 
 
 def images(template: dict[str, Any] | None) -> Cells:
-    """The names of the containers, and their images."""
+    """Return the cells with the container names and images."""
     containers = ((template or {}).get("spec") or {}).get("containers") or []
     return [
         ",".join(container["name"] for container in containers),

@@ -1,4 +1,4 @@
-"""The counters that controllers keep in the status of workloads."""
+"""Validates the status counters of workloads."""
 
 from __future__ import annotations
 
@@ -11,15 +11,13 @@ _PARTS = {
     "ReplicationController": ("fullyLabeledReplicas",),
     "StatefulSet": ("currentReplicas", "updatedReplicas"),
 }
-"""Besides those that are ready and available, which all have."""
+"""The counters of each kind, in addition to the ready and available replicas."""
 
 
 def check_replicas(
     new: Object, old: Object, errors: ErrorList, ready: str = "readyReplicas"
 ) -> None:
-    """No counter is negative, and none of a part greater than the whole. `ready`: as it is called
-    in what is told.
-    """
+    """Require counters between zero and the number of replicas. `ready` is used in messages."""
     status = new.get("status") or {}
     if status == (old.get("status") or {}):
         return
@@ -37,7 +35,7 @@ def _at_most(status: Object, name: str, whole: str, shown: str, errors: ErrorLis
 
 
 def check(new: Object, old: Object, names: tuple[str, ...], errors: ErrorList) -> None:
-    """No counter is negative, and collisions are not forgotten."""
+    """Reject negative counters and a decreasing collision count."""
     status, before = new.get("status") or {}, old.get("status") or {}
     for name in (*names, *_ALWAYS):
         errors.not_negative(f"status.{name}", status.get(name))

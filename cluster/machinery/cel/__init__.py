@@ -1,11 +1,11 @@
-"""CEL, the Common Expression Language, as Kubernetes speaks it.
+"""CEL, the Common Expression Language, in the dialect of Kubernetes.
 
-From text to an answer: `parser` (tokens, syntax tree, macros), `checker` (types of every part),
-`estimate` (what it may cost at most), `program` (closures that count what they cost). `library`
-holds the functions, `declarations` joins both into an environment that names variables.
+An expression passes through `parser` (tokens, syntax tree, macros), `checker` (types), `estimate`
+(worst-case cost) and `program` (closures that track their cost). `library` contains the functions,
+and `environment` declares the variables.
 
-Belongs here: the language. Does not: what a rule is about (`structural.expressions`, admission).
-Everything raises `errors.CelError` and nothing else, whatever the input.
+The uses of CEL are in `structural.expressions` and in admission. For any input, this package raises
+only `errors.CelError`.
 """
 
 from cluster.machinery.cel.environment import Environment, Variable

@@ -1,4 +1,4 @@
-"""What expressions in admission may refer to and call."""
+"""The variables and functions that admission expressions can use."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ USUAL: Mapping[str, Type] = {
     "authorizer": Type(f"{_N}Authorizer"),
     "authorizer.requestResource": Type(f"{_N}ResourceCheck"),
 }
-"""The variables of every expression."""
+"""Variables of every admission expression."""
 IN_POLICIES: Mapping[str, Type] = {"params": types.DYN, "namespaceObject": types.DYN}
-"""And of those in policies."""
+"""Additional variables of policies."""
 
 
 def _escape_key(text: str) -> str:
@@ -29,4 +29,4 @@ def _escape_key(text: str) -> str:
 ADMISSION = KUBERNETES.extended(
     [declare("jsonpatch.escapeKey(string): string", _escape_key, traverse())]
 )
-"""What expressions may call: the keys of JSON pointers have to be escaped."""
+"""The Kubernetes library, plus the function that escapes JSON pointer keys."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 MAX_DEPTH = 200
-"""Of nodes in each other: what walks the tree recurses."""
+"""Maximum depth of the tree. It is limited because tree walks are recursive."""
 
 Kind = Literal[
     "all", "exists", "exists_one", "map", "filter", "transformList", "transformMap",
@@ -17,12 +17,12 @@ Kind = Literal[
 
 @dataclass(eq=False, slots=True)
 class Node:
-    """Anything that has a value."""
+    """An expression."""
 
     position: int
 
     def children(self) -> Iterator[Node]:
-        """The nodes directly below."""
+        """Yield the direct children."""
         return iter(())
 
 
@@ -72,7 +72,7 @@ class Call(Node):
 
 @dataclass(eq=False, slots=True)
 class ListNode(Node):
-    """`[a, ?b]`; `optional` holds the places of items that may be absent."""
+    """`[a, ?b]`. `optional` holds the indexes of the optional items."""
 
     items: tuple[Node, ...]
     optional: frozenset[int] = frozenset()
@@ -83,7 +83,7 @@ class ListNode(Node):
 
 @dataclass(eq=False, slots=True)
 class Entry:
-    """One pair of a map; of a struct `key` is a Constant with the field's name."""
+    """One entry of a map. In a struct, `key` is a Constant with the field name."""
 
     key: Node
     value: Node
@@ -125,7 +125,7 @@ class Comprehension(Node):
 
 
 def depth(node: Node) -> int:
-    """How many nodes stand in each other; does not recurse itself."""
+    """Return the depth of the tree, without recursion."""
     level, count = [node], 0
     while level:
         count += 1

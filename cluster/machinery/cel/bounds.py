@@ -1,4 +1,4 @@
-"""Ranges of numbers, durations and timestamps; a value beyond them is an error."""
+"""Range checks for numbers, durations and timestamps."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ MAX_TIME_NS = 253402300800 * 10**9 - 1
 
 
 def checked_int(value: int) -> int:
-    """EvaluationError for what does not fit into 64 bits."""
+    """Raise EvaluationError if the value does not fit into 64 bits."""
     if not MIN_INT <= value <= MAX_INT:
         raise EvaluationError("integer overflow")
     return value

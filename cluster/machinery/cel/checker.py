@@ -1,4 +1,4 @@
-"""The type of every part of an expression, and which functions its calls may mean."""
+"""Type checking and overload resolution."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ BASIC_TYPES = {
     "net.CIDR": Type("net.CIDR"), "kubernetes.URL": Type("kubernetes.URL"),
     "kubernetes.Quantity": Type("kubernetes.Quantity"),
 }  # fmt: skip
-"""Types that stand for themselves as values: `type(x) == int`."""
+"""Type names that can be used as values, as in `type(x) == int`."""
 
 _LITERALS: dict[type, Type] = {
     bool: types.BOOL, int: types.INT, UInt: types.UINT, float: types.DOUBLE, str: types.STRING,
@@ -43,10 +43,11 @@ _PREDICATES = {"all": "_&&_", "exists": "_||_", "exists_one": "_?_:_", "filter":
 
 @dataclass(slots=True)
 class Checked:
-    """What the checker found out. `names`: the variables that identifiers and paths mean.
+    """The result of type checking.
 
-    `constants` are type names and `has(variables.x)`; `functions` the overloads that fit a call,
-    with `namespaced` for those whose target is part of the function's name.
+    `names` maps identifiers and paths to variables. `constants` holds type names and
+    `has(variables.x)`. `functions` has the matching overloads of each call, and `namespaced` has
+    the calls whose target is part of the function's name.
     """
 
     root: Node
@@ -68,7 +69,7 @@ def check(
     structs: Mapping[str, Type],
     library: Library,
 ) -> Checked:
-    """Raises CompileError with everything that is wrong."""
+    """Check an expression. Raises CompileError with all issues."""
     checker = _Checker(variables, structs, library)
     checked = checker.checked = Checked(root)
     try:
@@ -134,7 +135,7 @@ class _Checker:
         return found
 
     def named(self, node: Node, name: str) -> Type | None:
-        """A variable or a type of that name."""
+        """Resolve a name to a variable or a type."""
         if name in self.variables:
             self.checked.names[node] = name
             return self.variables[name]
@@ -144,7 +145,7 @@ class _Checker:
         return None
 
     def path(self, node: Node) -> str:
-        """The qualified name of a path that begins with no local variable."""
+        """Return a path's qualified name, or "" if it starts with a local variable."""
         name = qualified_name(node)
         outermost = name.startswith(".")
         name = name.removeprefix(".")
@@ -253,7 +254,7 @@ class _Checker:
         return result
 
     def unwrapped(self, node: Node, found: Type) -> Type:
-        """Of an item that may be absent."""
+        """Return the element type of an optional item."""
         if found.name == "optional_type":
             return found.params[0]
         if not found.is_dyn and found != ERROR:

@@ -1,4 +1,4 @@
-"""Timestamps and durations as text, and their parts in any time zone (no clock is read)."""
+"""Parses and formats timestamps and durations, and converts between time zones (pure)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MAX_LENGTH = 100
 
 
 def parse_timestamp(text: str) -> Timestamp:
-    """RFC 3339."""
+    """Parse an RFC 3339 timestamp."""
     match = _TIMESTAMP.fullmatch(text)
     try:
         if match is None:
@@ -53,7 +53,7 @@ def format_timestamp(value: Timestamp) -> str:
 
 
 def parse_duration(text: str) -> Duration:
-    """Go's form: `1h30m`, `-1.5s`, `0`."""
+    """Parse Go's duration syntax: `1h30m`, `-1.5s`, `0`."""
     sign = -1 if text.startswith("-") else 1
     rest = text[1:] if text[:1] in ("+", "-") else text
     if rest == "0":
@@ -72,7 +72,7 @@ def parse_duration(text: str) -> Duration:
 
 
 def duration_seconds(value: Duration) -> str:
-    """As CEL writes a duration: seconds, `1.5s`."""
+    """Format a duration in seconds, as CEL does: `1.5s`."""
     sign = "-" if value.ns < 0 else ""
     seconds, ns = divmod(abs(value.ns), NS)
     fraction = f".{ns:09d}".rstrip("0") if ns else ""
@@ -80,7 +80,7 @@ def duration_seconds(value: Duration) -> str:
 
 
 def at(value: Timestamp, zone: str = "UTC") -> datetime:
-    """The wall clock of a zone: its name or an offset (`-08:00`)."""
+    """Return the local time in a zone, which is given by name or as an offset (`-08:00`)."""
     try:
         moment = _EPOCH + timedelta(microseconds=value.ns // 1000)
         return moment.astimezone(_zone(zone))

@@ -1,4 +1,4 @@
-"""Running macros over ranges. Costs a step are those of the folds that cel-go expands them to."""
+"""Evaluates comprehension macros. Each step costs the same as in cel-go's expansion."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Step = Callable[[Any], Any]
 
 
 def compile_comprehension(node: Comprehension, compile_: Callable[[Node], Eval]) -> Eval:
-    """The closure of a macro; `compile_` makes those of its parts."""
+    """Compile a macro to a closure. `compile_` compiles its subexpressions."""
     over, body = compile_(node.range), compile_(node.body)
     condition = compile_(node.condition) if node.condition is not None else None
     if node.kind in ("optMap", "optFlatMap"):
@@ -45,7 +45,7 @@ def compile_comprehension(node: Comprehension, compile_: Callable[[Node], Eval])
 
 
 def _items(found: Any, count: int) -> Iterable[tuple[Any, ...]]:
-    """What the variables become: an item or key, or an index or key and its value."""
+    """Return the variables' values for each step: an item or key, or an (index or key, value)."""
     if isinstance(found, list):
         return ((item,) for item in found) if count == 1 else enumerate(found)
     if isinstance(found, dict):
@@ -65,7 +65,7 @@ def _bound(
 
 
 def _quantifier(decisive: bool, cost: int) -> Any:
-    """Errors count only if no item decides."""
+    """Build `all` or `exists`. An error is raised only if no item decides the result."""
 
     def loop(state: Any, items: Any, body: Eval, condition: Eval | None) -> Any:
         failure: EvaluationError | None = None

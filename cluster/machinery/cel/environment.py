@@ -1,4 +1,4 @@
-"""What an expression may refer to, and compiling one."""
+"""The environment in which expressions are compiled."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Variable = tuple[str, Type]
 
 @dataclass(frozen=True)
 class Environment:
-    """Variables by (maybe qualified) name, and types that `Name{...}` may make."""
+    """Variables by name, which may be qualified, and the types that `Name{...}` can construct."""
 
     variables: Mapping[str, Type]
     structs: Mapping[str, Type] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What can go wrong: in the text, in its types, while it runs, or by costing too much."""
+"""The errors of compilation and evaluation."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from dataclasses import dataclass
 
 
 class CelError(Exception):
-    """Base of what this package raises."""
+    """Base class of this package's errors."""
 
 
 @dataclass(frozen=True, slots=True)
 class Issue:
-    """One thing that is wrong in a text; `position` counts code points from 0."""
+    """One problem in the source text. `position` counts code points from 0."""
 
     position: int
     message: str
 
     def show(self, source: str) -> str:
-        """In the form of cel-go: the place, the line, and a mark below it."""
+        """Format the issue like cel-go: the position, the line, and a caret below it."""
         before = source[: self.position]
         line, column = before.count("\n") + 1, self.position - (before.rfind("\n") + 1)
         text = source.split("\n")[line - 1].replace("\t", " ")
@@ -27,7 +27,7 @@ class Issue:
 
 
 class CompileError(CelError):
-    """The text is not an expression, or its types do not fit."""
+    """The expression has a syntax error or a type error."""
 
     def __init__(self, issues: Sequence[Issue], source: str = "") -> None:
         self.issues, self.source = tuple(issues), source
@@ -35,11 +35,11 @@ class CompileError(CelError):
 
 
 class EvaluationError(CelError):
-    """There is no value: no such key, overflow, a division by zero."""
+    """Evaluation failed, for example with a missing key, an overflow or a division by zero."""
 
 
 class CostExceeded(CelError):
-    """It has cost more than it may."""
+    """Evaluation exceeded its cost limit."""
 
     def __init__(self) -> None:
         super().__init__("operation cancelled: actual cost limit exceeded")

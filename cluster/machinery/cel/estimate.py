@@ -1,7 +1,7 @@
-"""What an expression may cost at least and at most, before it runs (cel-go's checker/cost.go).
+"""Estimates an expression's minimum and maximum cost, like cel-go's checker/cost.go.
 
-Sizes come from the types: a schema's maxLength, maxItems and maxProperties. What has no limit of
-its own is limited by the size of a request.
+Sizes come from the schema's maxLength, maxItems and maxProperties. A value without such a limit is
+bounded by the maximum request size.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _SIZED = ("string", "bytes", "list", "map", "dyn")
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """At least and at most."""
+    """A lower and an upper bound."""
 
     least: float
     most: float
@@ -125,7 +125,7 @@ class _Estimator:
     # -- sizes -------------------------------------------------------------------------------
 
     def size(self, node: Node) -> Range:
-        """Of the value: characters, items or pairs; 1 for all that is not traversed."""
+        """Return a value's number of characters, items or entries, or 1 for a scalar."""
         if isinstance(node, Constant):
             return _exactly(size_of(node.value))
         if isinstance(node, ListNode) and not node.optional:
@@ -138,7 +138,7 @@ class _Estimator:
         return size_of_declared(declared) if self.is_read(node) else size_of_type(declared)
 
     def is_read(self, node: Node) -> bool:
-        """Whether it is a place in an object; upstream follows no fields of maps."""
+        """Return whether the node is a field path. Upstream does not follow fields of maps."""
         if isinstance(node, Select):
             of_map = node not in self.checked.names and (
                 self.checked.types[node.operand].name == "map"
@@ -161,14 +161,14 @@ class _Estimator:
 
 
 def size_of_type(what: Type) -> Range:
-    """Of a value that is computed."""
+    """Return the size of a computed value."""
     if what.name not in _SIZED:
         return _exactly(1)
     return Range(0, MAX_REQUEST_BYTES if what.max_size is None else what.max_size)
 
 
 def size_of_declared(what: Type) -> Range:
-    """Of a value that is read from an object: upstream counts its declared size, 0 for scalars."""
+    """Return the size of a field's value. Upstream uses the declared size, or 0 for scalars."""
     if what.name in _SIZED:
         return size_of_type(what)
     return Range(0, what.max_size or 0)

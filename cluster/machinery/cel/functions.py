@@ -1,4 +1,4 @@
-"""Declaring functions: a signature, what it does, and what it costs."""
+"""Function declarations: signature, implementation and cost."""
 
 from __future__ import annotations
 
@@ -20,19 +20,20 @@ from cluster.machinery.cel.values import (
 )
 
 Cost = Callable[[Sequence[float]], float]
-"""From the sizes of the arguments, the target first, to units. Must not fall as sizes grow, for
-it also bounds the cost of expressions that have not run."""
+"""Maps the argument sizes, target first, to cost units. It must be monotonic, because it is also
+used for estimates.
+"""
 TRAVERSAL = 0.1
-"""Of one character or byte (cel-go's StringTraversalCostFactor)."""
+"""Cost per character or byte (cel-go's StringTraversalCostFactor)."""
 REGEX = 0.25
-"""Of one character of a pattern (cel-go's RegexStringLengthCostFactor)."""
+"""Cost per character of a pattern (cel-go's RegexStringLengthCostFactor)."""
 
 _SIGNATURE = re.compile(r"(?:(?P<target>.+)->)?(?P<name>[^(]+)\((?P<args>.*)\): (?P<result>.+)")
 
 
 @dataclass(frozen=True, slots=True)
 class Overload:
-    """One form of a function. `size`: the largest size of the result, if it is known."""
+    """One overload of a function. `size` gives the maximum size of the result, if it is known."""
 
     function: str
     member: bool
@@ -46,7 +47,7 @@ class Overload:
 def declare(
     signature: str, call: Callable[..., Any], cost: Cost | None = None, size: Cost | None = None
 ) -> Overload:
-    """Of `string->startsWith(string): bool` (a method) or `size(list(A)): int`."""
+    """Declare an overload such as `string->startsWith(string): bool` or `size(list(A)): int`."""
     match = _SIGNATURE.fullmatch(signature)
     assert match is not None, signature
     args = [types.parse(text) for text in _split(match["args"])]
@@ -57,7 +58,7 @@ def declare(
 
 
 def _split(text: str) -> list[str]:
-    """At the commas that stand in no brackets."""
+    """Split at the commas outside parentheses."""
     parts, depth, start = [], 0, 0
     for at, char in enumerate(text):
         depth += {"(": 1, ")": -1}.get(char, 0)
@@ -68,7 +69,7 @@ def _split(text: str) -> list[str]:
 
 
 class Library:
-    """Overloads by name, and whether they are methods."""
+    """Overloads, indexed by name and by whether they are methods."""
 
     def __init__(self, overloads: Iterable[Overload]) -> None:
         self._found: dict[tuple[str, bool], list[Overload]] = {}
@@ -76,7 +77,7 @@ class Library:
             self._found.setdefault((each.function, each.member), []).append(each)
 
     def extended(self, more: Iterable[Overload]) -> Library:
-        """This library and more, for expressions of one place only."""
+        """Return a copy of this library with additional overloads."""
         return Library([*(each for forms in self._found.values() for each in forms), *more])
 
     def overloads(self, name: str, member: bool) -> Sequence[Overload]:
@@ -87,7 +88,7 @@ class Library:
 
 
 def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
-    """A function that tells whether another one accepts its arguments."""
+    """Return a predicate that reports whether `parse` accepts its arguments."""
 
     def call(*args: Any) -> bool:
         try:
@@ -100,12 +101,12 @@ def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
 
 
 def traverse(at: int = 0) -> Cost:
-    """A tenth of the size of one argument."""
+    """Return the cost of traversing one argument: a tenth of its size."""
     return lambda sizes: sizes[at] * TRAVERSAL
 
 
 def match_cost(text: int = 0, pattern: int = 1) -> Cost:
-    """Of matching a pattern against a text."""
+    """Return the cost of matching a pattern against a string."""
 
     def cost(sizes: Sequence[float]) -> float:
         return math.ceil((sizes[text] + 1) * TRAVERSAL) * math.ceil(sizes[pattern] * REGEX)
@@ -121,7 +122,7 @@ _PLAIN: dict[str, type] = {
 
 
 def accepts(param: Type) -> Callable[[Any], bool] | None:
-    """Whether a value may be passed for a parameter; None: any may."""
+    """Return a predicate for the values that a parameter accepts, or None if it accepts all."""
     if param.is_dyn or param.is_param:
         return None
     if param.name == "int":

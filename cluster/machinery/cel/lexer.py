@@ -1,4 +1,4 @@
-"""From text to tokens (the language definition's "Syntax")."""
+"""Splits an expression into tokens, following "Syntax" in the language definition."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cluster.machinery.cel.errors import CompileError, Issue
 from cluster.machinery.cel.values import MAX_INT, MIN_INT, UInt
 
 MAX_LENGTH = 100_000
-"""Code points, as cel-go's parser takes."""
+"""Limit in code points, the same as cel-go's."""
 
 _SPACE = re.compile(r"(?:[\t\n\f\r ]+|//[^\n]*)+")
 _NUMBER = re.compile(
@@ -28,7 +28,7 @@ _PLAIN = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v":
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """`kind`: ident, constant, end, or the operator itself."""
+    """A token. `kind` is ident, constant, end, or the operator itself."""
 
     kind: str
     position: int
@@ -37,7 +37,7 @@ class Token:
 
 
 def tokens(source: str) -> list[Token]:
-    """All tokens and an end. Raises CompileError."""
+    """Return all tokens, followed by an end token. Raises CompileError."""
     if len(source) > MAX_LENGTH:
         text = f"expression code point size exceeds limit: size: {len(source)}, limit {MAX_LENGTH}"
         raise CompileError([Issue(0, text)], source[:80])
@@ -93,7 +93,7 @@ def _number(source: str, at: int, match: re.Match[str]) -> Token:
 
 
 def check_int(source: str, position: int, value: int) -> int:
-    """A literal with its sign. Raises CompileError."""
+    """Check the range of a signed literal. Raises CompileError."""
     if not MIN_INT <= value <= MAX_INT:
         raise CompileError([Issue(position, "invalid int literal")], source)
     return value
@@ -113,7 +113,7 @@ def _string(source: str, at: int, match: re.Match[str]) -> Token:
 
 
 def _end_of_string(source: str, at: int, quote: str, raw: bool) -> int:
-    """The place of the closing quotes, or -1."""
+    """Return the index of the closing quotes, or -1."""
     while at < len(source):
         if source.startswith(quote, at):
             return at

@@ -1,4 +1,4 @@
-"""Macros: has, and those that run over lists and maps (standard, two-variable, optionals)."""
+"""Expands `has` and the comprehension macros (standard, two-variable and optional)."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ _KINDS: dict[tuple[str, int], tuple[Kind, int, bool]] = {
     ("optMap", 2): ("optMap", 1, False),
     ("optFlatMap", 2): ("optFlatMap", 1, False),
 }
-"""By name and number of arguments: the kind, its variables, and whether a condition follows."""
+"""Maps (name, argument count) to the kind, its variables, and whether it has a condition."""
 
 
 def expand(
     place: int, name: str, target: Node | None, args: list[Node], source: str
 ) -> Node | None:
-    """What a call stands for if it is a macro; None if it is not."""
+    """Return the expansion of a macro call, or None if the call is not a macro."""
     if target is None:
         return _has(place, args, source) if (name, len(args)) == ("has", 1) else None
     found = _KINDS.get((name, len(args)))

@@ -1,4 +1,4 @@
-"""From tokens to a syntax tree, by precedence (the language definition's grammar)."""
+"""A precedence parser for the grammar in the language definition."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ STARTS = (
     "BYTES, IDENTIFIER}"
 )
 MAX_NESTED = 60
-"""Brackets in brackets; the parser recurses a few frames for each."""
+"""Maximum nesting of brackets. Each level uses a few stack frames."""
 
 
 def parse(source: str) -> Node:
-    """The tree of an expression. Raises CompileError."""
+    """Return the syntax tree of an expression. Raises CompileError."""
     try:
         node = _Parser(source).whole()
     except RecursionError:
@@ -83,7 +83,7 @@ class _Parser:
         return node
 
     def expression(self) -> Node:
-        """Or a condition, and the two branches that it chooses from."""
+        """Parse an expression, including the conditional operator."""
         self.nested += 1
         if self.nested > MAX_NESTED:
             raise _too_deep(self.source)
@@ -125,7 +125,7 @@ class _Parser:
         return self.token.kind == "constant" and type(self.token.value) in (int, float)
 
     def negative(self, first: Token, count: int) -> Node:
-        """A minus belongs to the number behind it: -9223372036854775808 is an int."""
+        """Parse a negative literal as a unit, so that -9223372036854775808 is a valid int."""
         token = self.take()
         value = -token.value
         if type(value) is int:
@@ -197,7 +197,7 @@ class _Parser:
         raise self.fail(f"mismatched input '{token.text}' expecting {STARTS}", token)
 
     def name(self, token: Token) -> Node:
-        """An identifier or a call; a dot in front means the outermost of that name."""
+        """Parse an identifier or a call. A leading dot selects the root scope."""
         prefix = ""
         if token.kind == ".":
             prefix, token = ".", self.expect("ident")
@@ -253,7 +253,7 @@ class _Parser:
 
 
 def _joined(place: int, name: str, left: Node, right: Node) -> Node:
-    """`a && b && c` is one call of three arguments."""
+    """Combine operands. `a && b && c` becomes one call with three arguments."""
     if name in ("_&&_", "_||_") and isinstance(left, Call) and left.function == name:
         return Call(left.position, name, (*left.args, right))
     return Call(place, name, (left, right))
@@ -266,7 +266,7 @@ def _qualified(node: Node) -> bool:
 
 
 def qualified_name(node: Node) -> str:
-    """`a.b.c` of identifiers and selections; "" of anything else."""
+    """Return `a.b.c` for a chain of selections on an identifier, otherwise an empty string."""
     parts: list[str] = []
     while isinstance(node, Select) and not node.test and not node.optional:
         parts.append(node.field)

@@ -1,7 +1,7 @@
-"""Running a checked expression: closures over the tree, which count what they cost.
+"""Evaluates a checked expression as a tree of closures that track their cost.
 
-The units are those of cel-go's cost tracker, so that limits mean here what they mean there. One
-thing costs more: joining lists costs by their length, for here it takes time.
+The units are those of cel-go's cost tracker, so limits have the same meaning. The exception is list
+concatenation, which is charged by length because it takes linear time here.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ NO_OVERLOAD = "no such overload"
 
 
 class Meter:
-    """What may still be spent. One meter may serve several evaluations: a shared budget.
+    """The remaining cost budget. Several evaluations can share one meter.
 
-    Within a `TimeSlice` the limit is that of the time slice.
+    Within a `TimeSlice`, the limit is that of the time slice.
     """
 
     __slots__ = ("_exceeded", "left", "limit")
@@ -52,7 +52,7 @@ class Meter:
         return self.limit - self.left
 
     def charge(self, units: float) -> None:
-        """Raises CostExceeded once nothing is left; TimeSliceExceeded within a time slice."""
+        """Raise CostExceeded when the budget is spent, or TimeSliceExceeded in a time slice."""
         self.left -= units
         if self.left < 0:
             raise self._exceeded
@@ -82,7 +82,7 @@ class Program:
         return self.checked.result
 
     def evaluate(self, variables: Mapping[str, Any], meter: Meter | None = None) -> Any:
-        """The value. Raises EvaluationError, or CostExceeded when the meter runs out."""
+        """Return the value. Raises EvaluationError, or CostExceeded if the budget is spent."""
         state = State(dict(variables), meter or Meter())
         try:
             return self._run(state)
@@ -97,7 +97,7 @@ class Program:
 
 
 class Compiler:
-    """One closure a node."""
+    """Compiles each node to a closure."""
 
     def __init__(self, checked: Checked) -> None:
         self.checked = checked
@@ -231,7 +231,7 @@ class Compiler:
 
 
 def _steps(node: Node) -> int:
-    """How many names a path has: a qualified variable costs one for each."""
+    """Return the number of names in a path. A qualified variable costs one unit per name."""
     count = 1
     while isinstance(node, ast.Select):
         count, node = count + 1, node.operand
@@ -254,7 +254,7 @@ def _variable(name: str, steps: int) -> Eval:
 
 
 class Lazy:
-    """A variable whose value is computed when it is first asked for, and costs then."""
+    """A variable that is evaluated, and charged, on first use."""
 
     __slots__ = ("_program",)
 
@@ -288,7 +288,7 @@ def _select_optional(found: Any, name: str) -> OptionalValue:
 
 
 def _logical(args: Sequence[Eval], decisive: bool) -> Eval:
-    """An error counts only if no other argument decides, whatever their order."""
+    """Compile `&&` or `||`. An error is raised only if no other operand decides the result."""
 
     def run(state: State) -> Any:
         failure: EvaluationError | None = None
@@ -322,7 +322,7 @@ def _conditional(test: Eval, chosen: Eval, other: Eval) -> Eval:
 
 
 def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
-    """`or` and `orValue` look at their argument only where there is no value."""
+    """Compile `or` or `orValue`, which evaluate their argument only if there is no value."""
 
     def run(state: State) -> Any:
         found = target(state)
@@ -337,7 +337,7 @@ def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
 
 
 class _Form:
-    """An overload, ready to be tried."""
+    """An overload with its argument tests."""
 
     __slots__ = ("call", "cost", "tests")
 
@@ -351,7 +351,7 @@ class _Form:
 
 
 def _dispatch(forms: Sequence[_Form], args: Sequence[Eval]) -> Eval:
-    """The first overload that takes the values; costs are paid before it runs."""
+    """Call the first overload that accepts the values. Its cost is charged before it runs."""
 
     def run(state: State) -> Any:
         values = [arg(state) for arg in args]

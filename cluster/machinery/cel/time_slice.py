@@ -1,7 +1,7 @@
-"""A time slice for expressions: a cost limit beside their own, for servers with one event loop.
+"""An additional cost limit that keeps expressions from blocking the event loop.
 
-The server evaluates an expression within a `TimeSlice`. One that costs more than COST ends with
-`TimeSliceExceeded`, and is evaluated again in a thread, with its whole budget.
+The server evaluates an expression within a `TimeSlice`. If it costs more than COST, it raises
+`TimeSliceExceeded` and is evaluated again in a thread with its full budget.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextvars import ContextVar
 
 COST = 25_000.0
-"""Takes some milliseconds."""
+"""Corresponds to a few milliseconds."""
 
 _limited: ContextVar[bool] = ContextVar("limited", default=False)
 
@@ -19,7 +19,7 @@ class TimeSliceExceeded(Exception):
 
 
 class TimeSlice:
-    """Meters made within raise `TimeSliceExceeded` once they have counted COST."""
+    """Meters created in this context raise `TimeSliceExceeded` after COST units."""
 
     def __enter__(self) -> None:
         self._token = _limited.set(True)

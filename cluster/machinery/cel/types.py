@@ -1,4 +1,4 @@
-"""Static types: of variables, of functions, and of every part of an expression."""
+"""Static types of variables, functions and expressions."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """`name(params)`. Single capital letters are type parameters.
+    """A type, written `name(params)`. Single capital letters are type parameters.
 
-    `fields` are those of an object, or None for what has none. `max_size` is the largest length
-    that the schema allows (characters, items, pairs), None where nothing is known.
+    `fields` is None except for objects. `max_size` is the maximum length that the schema allows, in
+    characters, items or entries, or None if it is unknown.
     """
 
     name: str
@@ -71,7 +71,7 @@ _TOKEN = re.compile(r"\s*([A-Za-z_][\w.]*|[(),])")
 
 
 def parse(text: str) -> Type:
-    """The notation of signatures: `map(string, list(A))`."""
+    """Parse a type such as `map(string, list(A))`."""
     found, rest = _parse(_TOKEN.findall(text))
     assert not rest, text
     return found
@@ -95,7 +95,7 @@ _NULLABLE = {TIMESTAMP.name, DURATION.name, "optional_type", NULL.name}
 
 
 def substitute(what: Type, bindings: Mapping[str, Type]) -> Type:
-    """With its parameters bound; those that are not stay."""
+    """Replace the bound type parameters, and leave the others."""
     if what.is_param:
         bound = bindings.get(what.name)
         return what if bound is None else bound
@@ -106,7 +106,7 @@ def substitute(what: Type, bindings: Mapping[str, Type]) -> Type:
 
 
 def assign(declared: Type, actual: Type, bindings: Bindings) -> bool:
-    """Whether a value of `actual` may stand where `declared` is wanted; binds parameters."""
+    """Return whether `actual` is assignable to `declared`, and bind type parameters."""
     if declared.is_param:
         return _bind(declared.name, actual, bindings)
     if declared.is_dyn or actual.is_dyn or ERROR in (declared, actual):
@@ -122,7 +122,7 @@ def assign(declared: Type, actual: Type, bindings: Bindings) -> bool:
 
 
 def _bind(name: str, actual: Type, bindings: Bindings) -> bool:
-    """To the wider of what it is bound to and what there is now."""
+    """Bind a parameter to the more general of its current type and `actual`."""
     bound = bindings.get(name)
     if bound is None or bound == actual:
         bindings[name] = bound or actual
@@ -140,7 +140,7 @@ def _bind(name: str, actual: Type, bindings: Bindings) -> bool:
 
 
 def join(a: Type, b: Type) -> Type:
-    """The type of what may be either; dyn if they have nothing in common."""
+    """Return the common type of two types, or dyn if there is none."""
     if a == b:
         return a if a.max_size == b.max_size else Type(a.name, a.params, a.fields, _larger(a, b))
     if assign(a, b, {}) and not b.is_dyn:
@@ -154,7 +154,7 @@ def _larger(a: Type, b: Type) -> int | None:
 
 
 def finished(what: Type) -> Type:
-    """With parameters that nothing has bound as dyn: the type of `[]` is list(dyn)."""
+    """Replace unbound parameters with dyn. For example, the type of `[]` is list(dyn)."""
     if what.is_param:
         return DYN
     if not what.params:

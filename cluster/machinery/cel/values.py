@@ -37,7 +37,7 @@ class Timestamp:
 
 @dataclass(frozen=True, slots=True)
 class Duration:
-    """Nanoseconds, as many as 63 bits hold."""
+    """A duration in nanoseconds, within the range of int64."""
 
     ns: int
 
@@ -48,7 +48,7 @@ class Duration:
 
 @dataclass(frozen=True, slots=True)
 class TypeValue:
-    """A type as a value: what `type(x)` gives."""
+    """The result of `type(x)`."""
 
     name: str
 
@@ -95,7 +95,7 @@ def _jsonable(value: Any) -> Any:
 
 
 def to_key(value: Any) -> Any:
-    """What stands in a Python dict for a key of a CEL map; EvaluationError for what cannot."""
+    """Return the dict key for a CEL map key. Raises EvaluationError for invalid key types."""
     if isinstance(value, bool):
         return BoolKey(value)
     if isinstance(value, str | int):
@@ -132,7 +132,7 @@ _NAMES: dict[type, str] = {
 
 
 def type_name(value: Any) -> str:
-    """The name of a value's type, as `type(x)` has it."""
+    """Return the name that `type(x)` gives."""
     found = _NAMES.get(type(value))
     return found if found is not None else str(getattr(value, "type_name", "dyn"))
 
@@ -142,11 +142,11 @@ def is_number(value: Any) -> bool:
 
 
 MAX_STEPS = 1_000_000
-"""Of one comparison: lists that share their items can be larger than the memory they take."""
+"""Limit per comparison. Lists that share items can be far larger than their memory."""
 
 
 class Walk:
-    """Comparing values of any depth, in a bounded number of steps."""
+    """Compares nested values in a bounded number of steps."""
 
     def __init__(self) -> None:
         self._left = MAX_STEPS
@@ -182,7 +182,7 @@ class Walk:
         return all(map(self.equal, a, b))
 
     def fingerprint(self, value: Any) -> Any:
-        """Hashable, and the same for equal values only."""
+        """Return a hashable key that is equal only for equal values."""
         self._step()
         if isinstance(value, list):
             return ("list", *map(self.fingerprint, value))
@@ -192,12 +192,12 @@ class Walk:
 
 
 def equal(a: Any, b: Any) -> bool:
-    """CEL's `==`: numbers by their value whatever their type; other types never meet."""
+    """CEL's `==`. Numbers compare across types; other values of different types are unequal."""
     return Walk().equal(a, b)
 
 
 def compare(a: Any, b: Any) -> int:
-    """Below, at or above zero. EvaluationError if there is no order between the two."""
+    """Return a negative, zero or positive number. Raises EvaluationError for unordered types."""
     if isinstance(a, Timestamp) and isinstance(b, Timestamp):
         return _sign(a.ns, b.ns)
     if isinstance(a, Duration) and isinstance(b, Duration):
@@ -217,5 +217,5 @@ def _sign(a: Any, b: Any) -> int:
 
 
 def size_of(value: Any) -> int:
-    """What traversing a value costs: its length, or 1."""
+    """Return the cost of traversing a value: its length, or 1."""
     return len(value) if isinstance(value, str | bytes | list | dict) else 1

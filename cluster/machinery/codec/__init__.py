@@ -1,5 +1,5 @@
-"""Bytes to objects and back: JSON, YAML and protobuf.
+"""Encodes and decodes objects as JSON, YAML and protobuf.
 
-Belongs here: media types and their encodings. Does not: what an object must look like
-(strict, defaulting, validation). Malformed input raises `errors.BadRequest`.
+Malformed input raises `errors.BadRequest`. Strict decoding, defaulting and validation happen
+elsewhere.
 """

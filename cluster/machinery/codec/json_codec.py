@@ -1,4 +1,4 @@
-"""JSON objects."""
+"""Encodes and decodes JSON."""
 
 from __future__ import annotations
 
@@ -70,9 +70,9 @@ def python_decoder(**hooks: Any) -> json.JSONDecoder:
 
 
 def decode(body: bytes) -> dict[str, Any]:
-    """The JSON object in the body; BadRequest for anything else.
+    """Decode a JSON object. Raises BadRequest for anything else.
 
-    The last of duplicate keys wins, as in Go.
+    As in Go, the last of duplicate keys wins.
     """
     value = decode_any(body)
     if not isinstance(value, dict):
@@ -92,7 +92,7 @@ def decode_any(body: bytes) -> Any:
 
 
 def escaped(text: bytes) -> bytes:
-    """JSON text as Go writes it. Clients compare fields of any JSON by their text."""
+    """Escape JSON text as Go does. Clients compare raw JSON fields as text."""
     for character, escape in _ESCAPES:
         if character in text:
             text = text.replace(character, escape)

@@ -1,7 +1,7 @@
-"""Layouts of API types in protobuf: from field numbers to JSON names, by the schema tables.
+"""Maps the protobuf field numbers of API types to JSON names, using the schema tables.
 
-Structs that Go embeds are messages of their own on the wire and part of their parent in JSON
-(a Volume's volumeSource): their slots are `inline`.
+An embedded Go struct, such as a Volume's volumeSource, is a separate message in protobuf but part
+of its parent in JSON. Its slot is `inline`.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ SCALARS = frozenset({"string", "bytes", "bool", "int32", "int64", "double"})
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """One field of a message: where it goes in JSON and what it is on the wire.
+    """One field of a message, with its JSON name and wire type.
 
-    `keep_zero`: whether "", 0 and false mean something. Go writes the zero of every plain
-    field, so there it means absent; of a pointer it means that somebody set it.
+    `keep_zero` says whether "", 0 and false are significant. Go encodes the zero value of every
+    non-pointer field, where it means unset. In a pointer field it was set explicitly.
     """
 
     name: str
@@ -85,7 +85,7 @@ def _json_name(name: str, definition: schema.Definition) -> str | None:
 
 @cache
 def layout(type_name: str) -> MessageLayout:
-    """Of a type with a schema; KeyError when the tables do not know it."""
+    """Return a type's layout. Raises KeyError if the type is not in the tables."""
     definition = schema.definition(type_name)
     slots = {
         field.number: Slot(
@@ -108,7 +108,7 @@ def layout(type_name: str) -> MessageLayout:
 def _wire_only_slot(
     name: str, extra: schema.WireField, definition: schema.Definition
 ) -> Slot | None:
-    """None for fields that are younger than the schema: they are skipped, as upstream does."""
+    """Return None for fields that are newer than the schema. As upstream, they are skipped."""
     json_name = _json_name(name, definition)
     if json_name is not None:
         return Slot(json_name, extra.number, extra.wire, extra.label)
@@ -118,7 +118,7 @@ def _wire_only_slot(
 
 
 def _is_inlined(wire: str, definition: schema.Definition) -> bool:
-    """Whether the message's fields stand in the parent's JSON, without numbers of their own."""
+    """Return whether the message's fields appear directly in the parent's JSON."""
     names = _all_names(wire)
     here = {name for name, field in definition.fields.items() if not field.number}
     return bool(names) and bool(names & here)
@@ -132,7 +132,7 @@ def _all_names(wire: str) -> set[str]:
 
 @cache
 def inline_layout(parent: str, wire: str) -> MessageLayout:
-    """Of an embedded message, whose JSON names and types are the parent's."""
+    """Return the layout of an embedded message, which uses its parent's JSON names and types."""
     if schema.find(wire) is not None:
         return layout(wire)
     definition = schema.definition(parent)

@@ -1,6 +1,7 @@
-"""PartialObjectMetadata and its lists in protobuf: of any kind, so the schema has no type for them.
+"""Encodes PartialObjectMetadata and its lists, which the schema tables lack, as protobuf.
 
-Field numbers: `meta/v1/generated.proto` and `meta/v1beta1/generated.proto` of apimachinery.
+The field numbers are from apimachinery's `meta/v1/generated.proto` and
+`meta/v1beta1/generated.proto`.
 """
 
 from __future__ import annotations
@@ -13,16 +14,16 @@ from cluster.machinery.codec import protobuf, wire
 GROUP = "meta.k8s.io"
 KINDS = ("PartialObjectMetadata", "PartialObjectMetadataList")
 _LIST_NUMBERS = {"v1": (1, 2), "v1beta1": (2, 1)}
-"""Of a list's metadata and of its items."""
+"""Field numbers of a list's metadata and items."""
 
 
 def is_partial(obj: dict[str, Any]) -> bool:
-    """Whether it is one of the two kinds."""
+    """Return whether the object is a PartialObjectMetadata or a list of them."""
     return obj.get("kind") in KINDS and str(obj.get("apiVersion")).startswith(f"{GROUP}/")
 
 
 def encode(obj: dict[str, Any]) -> bytes:
-    """The envelope round one of the two kinds; BadRequest for a value that does not fit."""
+    """Encode the object with its envelope. Raises BadRequest for an invalid value."""
     version = str(obj["apiVersion"]).rpartition("/")[2]
     message = _list(obj, version) if obj["kind"] == KINDS[1] else _one(obj)
     return protobuf.envelope(obj["apiVersion"], obj["kind"], message)

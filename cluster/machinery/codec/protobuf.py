@@ -1,4 +1,4 @@
-"""Kubernetes protobuf: the `k8s\\0` envelope round a message, as objects in the form of JSON."""
+r"""Converts between Kubernetes protobuf (a message in the `k8s\0` envelope) and JSON objects."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from cluster.machinery.errors import BadRequest
 
 MAGIC = b"k8s\x00"
 MAX_DEPTH = 64
-"""Of messages in messages; only JSON schemas nest at all, and none is as deep."""
+"""Maximum nesting of messages. Only JSON schemas are recursive."""
 
 
 def decode(body: bytes) -> dict[str, Any]:
-    """The object in an envelope; BadRequest when it is malformed or its kind is unknown."""
+    """Decode an envelope. Raises BadRequest if it is malformed or its kind is unknown."""
     api_version, kind, raw = _open(body)
     type_name = schema.type_for(api_version, kind)
     if type_name is None:
@@ -31,7 +31,7 @@ def decode(body: bytes) -> dict[str, Any]:
 
 
 def encode(obj: dict[str, Any]) -> bytes:
-    """The envelope round an object; BadRequest when its kind is unknown or a value unfit."""
+    """Encode an object. Raises BadRequest if its kind is unknown or a value is invalid."""
     api_version, kind = str(obj.get("apiVersion")), str(obj.get("kind"))
     type_name = schema.type_for(api_version, kind)
     if type_name is None:
@@ -40,16 +40,16 @@ def encode(obj: dict[str, Any]) -> bytes:
 
 
 def envelope(api_version: str, kind: str, message: bytes) -> bytes:
-    """The magic bytes and a runtime.Unknown that says what the message is."""
+    """Return the magic bytes followed by a runtime.Unknown that wraps the message."""
     type_meta = wire.delimited(1, api_version.encode()) + wire.delimited(2, kind.encode())
     body = wire.delimited(1, type_meta) + wire.delimited(2, message)
     return MAGIC + body + wire.delimited(3, b"") + wire.delimited(4, b"")
 
 
 def watch_frame(type_: str, enveloped: bytes) -> bytes:
-    """A WatchEvent (type = 1, object = 2, a RawExtension) behind its length, 4 bytes big-endian.
+    """Encode a WatchEvent (type = 1, object = 2) after a 4-byte big-endian length.
 
-    It has no envelope of its own, as upstream's raw serializer.
+    As with upstream's raw serializer, the event itself has no envelope.
     """
     raw = wire.delimited(1, enveloped)
     message = wire.delimited(1, type_.encode()) + wire.delimited(2, raw)
@@ -108,7 +108,7 @@ def _store(out: dict[str, Any], slot: Slot, kind: int, value: wire.Value, depth:
 
 
 def _counts(item: Any, slot: Slot) -> bool:
-    """Zeros that Go writes for every plain field are left out; an empty message is kept."""
+    """Return whether to keep a value. Zeros of non-pointer fields are dropped."""
     if item is None:
         return False
     if isinstance(item, dict | list) or item or slot.keep_zero:
@@ -117,7 +117,7 @@ def _counts(item: Any, slot: Slot) -> bool:
 
 
 def _elements(name: str, kind: int, value: wire.Value, depth: int) -> list[Any]:
-    """One element, or several of a packed field of numbers."""
+    """Decode one element, or all elements of a packed numeric field."""
     packed = kind == wire.BYTES and name in ("int32", "int64", "bool")
     if not packed:
         return [_value(name, kind, value, depth)]
@@ -140,14 +140,14 @@ def _map_entry(data: bytes, name: str, depth: int) -> tuple[str, Any]:
 
 
 def _empty(name: str) -> tuple[int, wire.Value]:
-    """The wire form of a value that was left out of a map's entry."""
+    """Return the wire value for an omitted key or value of a map entry."""
     if name in ("int32", "int64", "bool"):
         return wire.VARINT, 0
     return (wire.FIXED64, 0) if name == "double" else (wire.BYTES, b"")
 
 
 def map_element(name: str) -> str:
-    """ "X" of "map<string, X>"."""
+    """Return X for the type `map<string, X>`."""
     return name.removeprefix("map<string, ").removesuffix(">")
 
 
@@ -183,7 +183,7 @@ def _scalar(name: str, kind: int, value: wire.Value) -> Any:
 
 
 def encode_message(obj: dict[str, Any], type_name: str) -> bytes:
-    """The message of an object of an API type; null and unknown fields are left out."""
+    """Encode an object of an API type. Null and unknown fields are omitted."""
     return _encode_message(obj, layout(type_name), type_name)
 
 

@@ -15,16 +15,16 @@ from cluster.machinery.errors import BadRequest
 
 _SCHEMA_PROPS = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 SECONDS_MIN, SECONDS_MAX = -62135596800, 253402300799
-"""Years 1 to 9999, all that RFC 3339 can say."""
+"""Years 1 to 9999, the range of RFC 3339."""
 
 
 def base64_text(data: bytes) -> str:
-    """Bytes as JSON carries them."""
+    """Encode bytes for JSON."""
     return base64.b64encode(data).decode()
 
 
 def base64_bytes(text: str) -> bytes:
-    """Of base64, which may be wrapped as Go allows it; BadRequest for other text."""
+    """Decode base64. As in Go, line breaks are allowed. Raises BadRequest."""
     try:
         return base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
     except binascii.Error as error:
@@ -32,12 +32,12 @@ def base64_bytes(text: str) -> bytes:
 
 
 def decode(name: str, data: bytes, depth: int) -> Any:
-    """The JSON value of such a message; None where Go would print null."""
+    """Return the JSON value of a special message, or None where Go would write null."""
     return _FORMS[_short(name)][0](name, data, depth)
 
 
 def encode(name: str, value: Any) -> bytes:
-    """The message of such a JSON value."""
+    """Return the special message for a JSON value."""
     return _FORMS[_short(name)][1](name, value)
 
 
@@ -102,7 +102,7 @@ def _encode_int_or_string(_: str, value: int | str) -> bytes:
 
 
 def _decode_raw(_: str, data: bytes, depth: int) -> Any:
-    """JSON in bytes; a nested object may also be an envelope of its own."""
+    """Decode raw bytes, which hold JSON or a nested protobuf envelope."""
     from cluster.machinery.codec import protobuf
 
     raw = _raw(_parts(data).get(1))
@@ -149,7 +149,7 @@ def _encoded_props(value: dict[str, Any]) -> bytes:
 
 
 def _decode_props_or(name: str, data: bytes, depth: int) -> Any:
-    """A schema, or else what the type's name says: a list of schemas, texts, or a boolean."""
+    """Decode a union of a schema and a list of schemas, a list of strings or a boolean."""
     kind, many, allows = name.partition("PropsOr")[2], [], False
     for number, _, value in wire.fields(data):
         if (number == 2) == (kind == "Bool") and isinstance(value, bytes):

@@ -13,7 +13,7 @@ Value = int | bytes
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """(value, next offset); BadRequest when the data ends or the number does not."""
+    """Return (value, next offset). Raises BadRequest if the varint is truncated or too long."""
     result = shift = 0
     while shift < 70:
         if at >= len(data):
@@ -75,7 +75,7 @@ def double(bits: int) -> float:
 
 
 def varint(value: int) -> bytes:
-    """Of a number; negative ones take ten bytes, as in Go."""
+    """Encode a varint. As in Go, a negative number takes ten bytes."""
     value &= 0xFFFF_FFFF_FFFF_FFFF
     out = bytearray()
     while value > 0x7F:

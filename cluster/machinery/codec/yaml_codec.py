@@ -1,4 +1,4 @@
-"""YAML objects, read as JSON's types."""
+"""Decodes YAML into JSON's data types."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _OPENERS = (b"[", b"{", b"-", b":", b"?")
 
 
 def decode(body: bytes) -> dict[str, Any]:
-    """The first document of the body, which must be a mapping; BadRequest otherwise.
+    """Decode the first document. Raises BadRequest unless it is a mapping.
 
-    JSON, which is YAML, is read as such: that is quicker, and its text may hold any character.
+    A JSON body is read by the JSON decoder, which is faster and accepts any character in strings.
     """
     if body.lstrip()[:1] == b"{":
         with contextlib.suppress(BadRequest):
@@ -49,14 +49,14 @@ def decode_all(body: bytes) -> list[Any]:
 
 
 def duplicate_fields(body: bytes) -> list[str]:
-    """`line 3: key "a" already set in map` for each key that stands twice in one mapping."""
+    """Return `line 3: key "a" already set in map` for each duplicate key."""
     found: list[str] = []
     try:
         _check_limits(body)
         waiting = list(yaml.compose_all(body, Loader=Loader))
     except yaml.YAMLError as error:
         raise BadRequest(f"error converting YAML to JSON: {error}") from error
-    seen: set[int] = set()  # aliases lead to nodes that have been walked
+    seen: set[int] = set()  # aliases refer to nodes that were already visited
     while waiting:
         node = waiting.pop()
         if id(node) in seen:
@@ -164,7 +164,7 @@ def _json_keys(value: Any) -> Any:
 
 
 def _float(value: int) -> float:
-    """Integers beyond 64 bits are read as JSON's are."""
+    """Convert an integer beyond 64 bits to a float, as the JSON decoder does."""
     try:
         return float(value)
     except OverflowError:

@@ -1,4 +1,4 @@
-"""What plain scalars of YAML are: a number, a boolean or text, as Kubernetes' own reader has it."""
+"""Resolves plain YAML scalars to numbers, booleans or strings like Kubernetes' YAML reader."""
 
 from __future__ import annotations
 
@@ -27,9 +27,11 @@ _PLAIN = {
     "null": ("~nN", re.compile("^(?:~|null|Null|NULL)$")),
     "merge": ("<", re.compile("^<<$")),
 }  # fmt: skip
-"""What a plain scalar is, by its first character, in this order; all else is text. Unlike in YAML
-1.1 `12:30` and dates are text. Kubernetes takes 1e3 and 08 for numbers, too; here they are text,
-since that is what files of raykube itself have: parts of random names."""
+"""Resolvers by first character, in order. Everything else is a string.
+
+Unlike in YAML 1.1, `12:30` and dates are strings. Kubernetes also reads 1e3 and 08 as numbers. Here
+they are strings, because raykube's own files contain them as parts of random names.
+"""
 
 _NUMBER_ELSEWHERE = re.compile(r"^[-+]?\d[\d_]*(?:[eE][-+]?\d+)?$")
 
@@ -49,7 +51,7 @@ def _bool(_loader: Any, node: Any) -> bool | str:
 
 
 def _int(_loader: Any, node: Any) -> int:
-    """A first 0 alone says that it is octal."""
+    """Parse an integer. A leading zero means octal."""
     text = node.value.replace("_", "")
     digits = text.lstrip("+-")
     octal = len(digits) > 1 and digits.isdigit() and digits[0] == "0"
@@ -57,7 +59,7 @@ def _int(_loader: Any, node: Any) -> int:
 
 
 def _number(_loader: Any, node: Any) -> float | int:
-    """As JSON tells it: 1.5e3 is 1500."""
+    """Parse a float. A whole number becomes an int, as in JSON: 1.5e3 is 1500."""
     value = float(re.sub(r"\.(?=inf|nan)", "", node.value.replace("_", "").lower()))
     return int(value) if value.is_integer() and abs(value) < 2**63 else value
 
@@ -68,7 +70,7 @@ Loader.add_constructor(f"{_TAG}merge", lambda _loader, node: node.value)
 
 
 class Dumper(_BaseDumper):  # type: ignore[misc]
-    """Quotes what any reader takes for something else than text."""
+    """Quotes every string that some YAML reader would take for another type."""
 
 
 for _kind, (_firsts, _pattern) in _PLAIN.items():

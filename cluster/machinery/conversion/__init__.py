@@ -1,10 +1,8 @@
-"""Several versions of one object: the forms in which a stored object can be shown and written.
+"""Converts built-in kinds between their API versions.
 
-Belongs here: conversions between the built-in kinds that two API versions share. Does not:
-custom resources, whose versions convert as their definition says.
-
-A conversion loses nothing: what one form has no field for travels in another place, as upstream's
-does, so that an object survives being read and written through either.
+Conversions are lossless. As upstream, a field that one version lacks is kept elsewhere, so an
+object can be read and written through either version. Custom resources are converted as their CRD
+specifies, not here.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ _MUTATING = ("MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding")
 
 
 def _renamed(api_version: str) -> Callable[[Object], Object]:
-    """For versions with the same fields."""
+    """Return a conversion between versions that have the same fields."""
     return lambda obj: {**obj, "apiVersion": api_version}
 
 
@@ -37,7 +35,7 @@ STORED = {
         for plural in found.kinds
     },
 }
-"""From what is served to the resource as which it is stored, where that is another."""
+"""Maps a served resource to the resource under which it is stored, where they differ."""
 
 _CONVERSIONS: dict[tuple[str, str, str], Callable[[Object], Object]] = {
     **{
@@ -61,12 +59,12 @@ _CONVERSIONS: dict[tuple[str, str, str], Callable[[Object], Object]] = {
 
 
 def convert(obj: Object, api_version: str) -> Object:
-    """The object in another version; itself if it has that already. KeyError: there is no way."""
+    """Convert an object, or return it if it has that version. Raises KeyError if unsupported."""
     if obj["apiVersion"] == api_version:
         return obj
     return _CONVERSIONS[obj["kind"], obj["apiVersion"], api_version](obj)
 
 
 def convertible(kind: str, source: str, target: str) -> bool:
-    """Whether objects of this kind have both forms."""
+    """Return whether the kind can be converted between these versions."""
     return source == target or (kind, source, target) in _CONVERSIONS

@@ -1,4 +1,4 @@
-"""Horizontal pod autoscalers: v1 knows CPU alone, and keeps the rest of v2 in annotations."""
+"""Converts HorizontalPodAutoscalers. v1 has only CPU, and keeps other v2 fields in annotations."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def _built(obj: Object, version: str, annotations: Object, spec: Object, status:
 
 
 def _note(annotations: Object, name: str) -> Any:
-    """Takes the annotation out; text that is no JSON is dropped, as upstream drops it."""
+    """Remove an annotation and return its JSON value. As upstream, invalid JSON is dropped."""
     text = annotations.pop(name, None)
     if text is None:
         return []
@@ -105,13 +105,13 @@ def _only_utilization(values: Object) -> bool:
 
 
 def _source(metric: Object) -> str:
-    """The field that a metric of this type is described in: Resource, resource."""
+    """Return the name of a metric's source field: `resource` for the type `Resource`."""
     type_ = str(metric.get("type") or "")
     return type_[:1].lower() + type_[1:]
 
 
 def _flat(metric: Object, part: str, names: tuple[str, ...]) -> Object:
-    """v1's form of a metric: target or current values stand beside the metric's name."""
+    """Convert a metric to v1, where the target or current values are next to its name."""
     name = _source(metric)
     inner = dict(metric.get(name) or {})
     values, identifier = inner.pop(part, None) or {}, inner.pop("metric", None) or {}
@@ -126,7 +126,7 @@ def _flat(metric: Object, part: str, names: tuple[str, ...]) -> Object:
 
 
 def _nested(metric: Object, part: str, names: tuple[str, ...]) -> Object:
-    """v2's form of what `_flat` made."""
+    """Convert a metric to v2. This is the inverse of `_flat`."""
     name = _source(metric)
     inner = dict(metric.get(name) or {})
     values: Object = {}

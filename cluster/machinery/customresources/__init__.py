@@ -1,6 +1,6 @@
-"""CustomResourceDefinitions as values: names, rules of the definition, and what follows from it.
+"""Pure logic for CustomResourceDefinitions.
 
-Belongs here: pure functions from a definition to resources, kinds, columns, conditions, and the
-messages of conversion webhooks. Does not: schemas (`cluster.machinery.structural`), serving and
-the writing of conditions (`cluster.apiserver.definitions`).
+This package validates a CRD and derives its resources, kinds, columns, conditions and conversion
+requests. Schemas are in `cluster.machinery.structural`. Serving and status updates are in
+`cluster.apiserver.definitions`.
 """

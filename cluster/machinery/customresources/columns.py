@@ -20,7 +20,7 @@ DEFAULT = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimest
 
 
 def printer(columns: Sequence[Object]) -> Printer:
-    """Of a version's additionalPrinterColumns, which have been validated."""
+    """Return the printer for a version's validated additionalPrinterColumns."""
     shown = list(columns) or list(DEFAULT)
     head = Column("Name", format="name")
     heads = [_head(c) for c in shown]
@@ -61,7 +61,7 @@ def _boolean(value: Any, now_s: float) -> Any:
 
 
 def _text(value: Any, now_s: float) -> Any:
-    """As kubectl's jsonpath prints: text as it is, the rest as JSON."""
+    """Format a value like kubectl's jsonpath: strings unchanged, everything else as JSON."""
     if isinstance(value, str):
         return value
     return "" if value is None else orjson.dumps(value).decode()

@@ -1,4 +1,4 @@
-"""What passes between the API server and a conversion webhook: ConversionReview (pure)."""
+"""Builds and checks the ConversionReviews of conversion webhooks (pure)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _MAY_CHANGE = ("labels", "annotations")
 
 
 class ConversionError(Exception):
-    """The webhook's answer cannot be used; the message says why."""
+    """The webhook's response is unusable. The message gives the reason."""
 
 
 def review(
@@ -25,7 +25,7 @@ def review(
 
 
 def converted(answer: Object, asked: Object) -> list[Object]:
-    """The objects of an answer. Raises ConversionError if they are not what was asked for."""
+    """Return the converted objects. Raises ConversionError if they do not match the request."""
     response = answer.get("response")
     if not isinstance(response, dict):
         raise ConversionError("no response provided")
@@ -51,7 +51,7 @@ def converted(answer: Object, asked: Object) -> list[Object]:
 
 
 def _checked(new: Any, old: Object, api_version: str, at: int) -> Object:
-    """Labels and annotations are the webhook's; all other metadata stays as it was."""
+    """Check a converted object. Of the metadata, only labels and annotations may change."""
     place = f"returned invalid converted object at index {at}"
     if not isinstance(new, dict):
         raise ConversionError(f"{place}: not an object")

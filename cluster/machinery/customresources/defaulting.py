@@ -6,7 +6,7 @@ from cluster.machinery.meta import Object
 
 
 def apply(crd: Object) -> None:
-    """In place."""
+    """Set the defaults in place."""
     spec = crd.get("spec") or {}
     names = spec.get("names") or {}
     kind = names.get("kind")

@@ -1,4 +1,4 @@
-"""Reading a CustomResourceDefinition: its versions as resources that can be served."""
+"""Derives the served resources from a CustomResourceDefinition."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def storage_version(crd: Object) -> str:
 
 
 def served(crd: Object) -> Iterator[Object]:
-    """The versions that are served, the most stable and newest first, as discovery has them."""
+    """Return the served versions in discovery order: the most stable and newest first."""
     versions = [v for v in crd["spec"]["versions"] if v.get("served")]
     return iter(sorted(versions, key=lambda v: version_order(v["name"])))
 
@@ -48,7 +48,7 @@ def version_order(name: str) -> tuple[int, int, int, str]:
 
 
 def subresources(version: Object) -> Object:
-    """`status` and `scale` of a version; an empty object switches one on."""
+    """Return a version's `status` and `scale` subresources. An empty object enables one."""
     found = version.get("subresources") or {}
     return {name: found[name] for name in ("status", "scale") if found.get(name) is not None}
 

@@ -1,4 +1,4 @@
-"""Documents that people write for commands, checked by a definition as in the API (pure)."""
+"""Validates users' input files against a CRD, as the API server would (pure)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
 
 
 class Documents:
-    """Of one kind, in the only version of its definition."""
+    """Reads documents of one kind, whose CRD has a single version."""
 
     def __init__(self, definition: bytes) -> None:
         spec = yaml_codec.decode(definition)["spec"]
@@ -28,7 +28,7 @@ class Documents:
         self._kind, self._rules = CustomKind(structural), Rules(structural)
 
     def read(self, given: Object) -> Object:
-        """A copy with its defaults. Raises ValueError with everything that is wrong."""
+        """Return a copy with defaults. Raises ValueError listing all problems."""
         found = copy.deepcopy(given)
         version, kind = self._head
         check_kind(found, kind, [version])

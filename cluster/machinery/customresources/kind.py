@@ -18,7 +18,7 @@ class CustomKind:
     """One version of a definition."""
 
     merge_type = ""
-    """Strategic merge patches need a type of the tables."""
+    """Empty, because strategic merge patches need a built-in type."""
 
     def __init__(self, structural: Structural) -> None:
         self.structural = structural
@@ -59,7 +59,7 @@ class CustomKind:
             defaulting.drop_nulls(obj, self.structural)
 
     def read(self, obj: Object) -> None:
-        """What also happens to what comes from the store: an older schema may have let it in."""
+        """Prune and default an object from the store, which an older schema may have accepted."""
         pruning.prune(obj, self.structural)
         with contextlib.suppress(TooLarge):  # The object must stay readable and deletable.
             self.default(obj)

@@ -1,6 +1,6 @@
-"""Which names of a definition are accepted: each name belongs to one definition of its group.
+"""Decides which names of a CRD are accepted, like apiextensions' naming controller.
 
-Follows apiextensions' naming controller.
+Each name belongs to one CRD of its group.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def _copied_status(crd: Object) -> Object:
 
 
 def _taken(rivals: Sequence[Object]) -> tuple[set[str], set[str]]:
-    """(resource names, kinds) that the others have been given."""
+    """Return the resource names and the kinds that other CRDs have been granted."""
     resources: set[str] = set()
     kinds: set[str] = set()
     for other in rivals:
@@ -52,7 +52,7 @@ def _taken(rivals: Sequence[Object]) -> tuple[set[str], set[str]]:
 
 
 def _accepted(crd: Object, rivals: Sequence[Object]) -> tuple[Object, tuple[str, str]]:
-    """(the accepted names, (reason, message) of a conflict or empty text)."""
+    """Return the accepted names and the (reason, message) of a conflict, which may be empty."""
     resources, kinds = _taken(rivals)
     wanted = crd["spec"]["names"]
     accepted = dict((crd.get("status") or {}).get("acceptedNames") or {})
@@ -90,7 +90,7 @@ def _names_condition(conflict: tuple[str, str]) -> Object:
 
 
 def _established(crd: Object, conflict: tuple[str, str]) -> Object | None:
-    """Established once, a definition stays so: its objects are in use."""
+    """Return the new Established condition. Once true, it never changes."""
     if meta.condition_is(crd, ESTABLISHED):
         return None
     accepted = not conflict[0]

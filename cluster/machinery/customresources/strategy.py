@@ -1,4 +1,4 @@
-"""Custom resources: what writing one means follows from its definition."""
+"""The write strategy of custom resources, derived from their CRD."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ MAX_REPLICAS = 2**31 - 1
 
 
 class CustomStrategy(Strategy):
-    """Of one version of a definition."""
+    """The strategy of one version of a CRD."""
 
     counts_generation = True
     unconditional = False
@@ -39,7 +39,7 @@ class CustomStrategy(Strategy):
         return {name: _text(at(obj, path)) for name, path in self._selectable.items()}
 
     def observed(self, obj: Object) -> Any:
-        """All but the metadata, and but the status where that is written apart."""
+        """Return everything except the metadata and, if it is a subresource, the status."""
         apart = {"metadata", "status"} if self.has_status else {"metadata"}
         return {name: value for name, value in obj.items() if name not in apart}
 

@@ -22,7 +22,7 @@ SELECTABLE_TYPES = ("string", "boolean", "integer")
 
 
 def validate(crd: Object, errors: ErrorList) -> None:
-    """Append every cause against a new definition, or the new state of one."""
+    """Validate a new or updated CRD."""
     spec = crd.get("spec") or {}
     _name(crd, spec, errors)
     _group(spec.get("group") or "", errors)
@@ -41,7 +41,7 @@ def validate(crd: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What may not change: the group always, the rest once objects may exist."""
+    """Forbid changes to the group and, once objects may exist, to scope, kind and plural."""
     _immutable(new, old, ("spec", "group"), errors)
     if definition.is_established(old):
         for path in (("spec", "scope"), ("spec", "names", "kind"), ("spec", "names", "plural")):
@@ -105,7 +105,7 @@ def _dns(path: str, value: Any, errors: ErrorList, required: bool = False) -> No
 
 
 def _conversion(spec: Object, errors: ErrorList) -> None:
-    """Paths are those of the form that all versions of the API are converted to."""
+    """Validate the conversion settings. As upstream, error paths use the internal version."""
     found = spec.get("conversion") or {"strategy": "None"}
     path, webhook = "spec.conversion", found.get("webhook") or {}
     errors.one_of(f"{path}.strategy", found.get("strategy"), ("None", "Webhook"))
@@ -175,7 +175,7 @@ def _warning(version: Object, path: str, errors: ErrorList) -> None:
 
 
 def _schemas(versions: list[Object], errors: ErrorList) -> None:
-    """Upstream names a schema that all versions share as if it stood at the top."""
+    """Validate the schemas. As upstream, a schema that all versions share has a top-level path."""
     found = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
     if found and found[0] is not None and all(each == found[0] for each in found):
         schema_rules(found[0], "spec.validation.openAPIV3Schema", errors)
@@ -189,7 +189,7 @@ def _schemas(versions: list[Object], errors: ErrorList) -> None:
 
 
 def schema_rules(raw: Mapping[str, Any], path: str, errors: ErrorList) -> None:
-    """Structure first: what is not structural cannot be read any further."""
+    """Validate a schema. The later checks run only if it is structural."""
     before = len(errors)
     rules.check(raw, path, errors)
     if len(errors) == before:
@@ -304,7 +304,7 @@ def _selectable(where: str, raw: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_stored(crd: Object, errors: ErrorList) -> None:
-    """A version that objects may be stored in cannot go."""
+    """Forbid removing a version in which objects may be stored."""
     stored = (crd.get("status") or {}).get("storedVersions")
     if stored is None:
         return

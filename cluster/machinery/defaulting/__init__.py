@@ -1,8 +1,8 @@
-"""Upstream's defaults: what an object gets for the fields that it leaves out.
+"""Applies upstream's defaults to objects.
 
-Belongs here: applying them, and the defaults of pods' specs. Those of a kind are in its file in
-`cluster.machinery.builtin`. What needs the cluster (addresses, service accounts, limit ranges) or
-the request (names, uids, time) belongs to the API server.
+The defaults of pod specs are here. Those of each kind are in its module in
+`cluster.machinery.builtin`. The API server sets values that depend on the cluster (addresses,
+service accounts, limit ranges) or on the request (names, UIDs, times).
 """
 
 from __future__ import annotations
@@ -12,10 +12,7 @@ from cluster.machinery.meta import Object
 
 
 def apply(obj: Object) -> None:
-    """Fill in, in place, what the object's kind has defaults for; other kinds stay as they are.
-
-    Applying twice changes nothing more.
-    """
+    """Set the defaults of the object's kind in place. This is idempotent."""
     apply_defaults = builtin.find(obj).apply_defaults
     if apply_defaults is not None:
         apply_defaults(obj)

@@ -1,4 +1,4 @@
-"""Amounts of a pod as a whole, which follow from those of its containers."""
+"""Defaults pod-level resources from those of the containers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _COMMITTED = ("cpu", "memory")
 
 
 def apply(spec: Object) -> None:
-    """If the pod says some already."""
+    """Complete the pod-level requests and limits, if the pod sets any."""
     whole = spec.get("resources") or {}
     if not whole.get("limits") and not whole.get("requests"):
         return
@@ -28,7 +28,7 @@ def apply(spec: Object) -> None:
 
 
 def _of_pods(amounts: Object) -> Object:
-    """Those that a pod as a whole can have; the others are refused."""
+    """Return only the resources that are allowed at pod level."""
     return {
         name: amount
         for name, amount in amounts.items()
@@ -37,7 +37,7 @@ def _of_pods(amounts: Object) -> Object:
 
 
 def together(spec: Object, part: str) -> dict[str, str]:
-    """What the containers have together, in binary notation where one of them uses it."""
+    """Return the containers' totals, in binary notation if any container uses it."""
     binary: set[str] = set()
 
     def own(container: Object) -> Amounts:

@@ -36,12 +36,12 @@ _IMAGE = re.compile(
 
 
 def apply_template(template: Object) -> None:
-    """The template of a workload: metadata has no defaults."""
+    """Apply defaults to a pod template. Its metadata has none."""
     apply_spec(part(template, "spec"))
 
 
 def apply_spec(spec: Object) -> None:
-    """What a pod and a template have in common."""
+    """Apply the defaults that pods and templates share."""
     default(spec, "dnsPolicy", "ClusterFirst")
     default(spec, "restartPolicy", "Always")
     default(spec, "schedulerName", "default-scheduler")
@@ -57,7 +57,7 @@ def apply_spec(spec: Object) -> None:
 
 
 def _account(spec: Object) -> None:
-    """`serviceAccount` is the old name: both are shown, and the new one wins."""
+    """Keep the legacy `serviceAccount` equal to `serviceAccountName`, which takes precedence."""
     name = spec.get("serviceAccountName") or spec.get("serviceAccount")
     if name:
         spec["serviceAccountName"] = spec["serviceAccount"] = name
@@ -65,7 +65,7 @@ def _account(spec: Object) -> None:
 
 @lru_cache(maxsize=1024)
 def pull_policy(image: str) -> str:
-    """Always for `latest` and for what names neither a tag nor a digest."""
+    """Return Always for the tag `latest` and for images without a tag or digest."""
     name = _IMAGE.fullmatch(image)
     tag = name["tag"] or ("" if name["digest"] else "latest") if name else ""
     return "Always" if tag == "latest" else "IfNotPresent"

@@ -8,7 +8,7 @@ Object = dict[str, Any]
 
 
 def default(obj: Object, name: str, value: Any) -> None:
-    """For pointers and strings: null and "" are absent, 0 and false are not."""
+    """Default a pointer or string field. Null and "" count as unset; 0 and false do not."""
     if obj.get(name) in (None, ""):
         obj[name] = value
 
@@ -20,13 +20,13 @@ def default_unset(obj: Object, name: str, value: Any) -> None:
 
 
 def default_zero(obj: Object, name: str, value: Any) -> None:
-    """For Go's plain numbers: 0 is absent, too."""
+    """Default a non-pointer number, for which 0 also counts as unset."""
     if not obj.get(name):
         obj[name] = value
 
 
 def part(obj: Object, name: str) -> Object:
-    """The map below `name`, made if need be."""
+    """Return the map `name`, and create it if it is missing."""
     found = obj.get(name)
     if found is None:
         found = obj[name] = {}
@@ -35,5 +35,5 @@ def part(obj: Object, name: str) -> Object:
 
 
 def items(obj: Object, name: str) -> list[Object]:
-    """The list below `name`, or nothing."""
+    """Return the list `name`, or an empty list."""
     return obj.get(name) or []

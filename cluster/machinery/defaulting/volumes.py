@@ -17,7 +17,7 @@ _DEFAULTS: dict[str, dict[str, Any]] = {
 
 
 def apply_source(holder: Object) -> None:
-    """Of whichever sources are there."""
+    """Apply the defaults of every source that is set."""
     for name in holder.keys() & _DEFAULTS.keys():
         if holder[name] is not None:
             holder[name] |= {**_DEFAULTS[name], **holder[name]}

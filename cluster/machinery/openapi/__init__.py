@@ -1,7 +1,7 @@
-"""OpenAPI documents of the served resources: version 3 by group, version 2 as one document.
+"""Builds OpenAPI documents from the schema tables: v3 per group version, v2 as one document.
 
-Belongs here: turning schema tables and resources into documents, and version 2 into the protobuf
-form that older kubectls ask for. Does not belong here: serving, caching, ETags.
+It also encodes v2 as protobuf for older versions of kubectl. The API server serves and caches the
+documents.
 """
 
 from cluster.machinery.openapi.custom import CustomSchema

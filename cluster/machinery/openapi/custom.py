@@ -1,8 +1,8 @@
-"""Schemas of custom resources as OpenAPI documents publish them.
+"""Converts the schemas of custom resources for OpenAPI documents.
 
-Version 3 takes structural schemas almost as they are. Version 2 has no nullable, no junctors and
-no types with two meanings, and kubectl refuses what a schema with properties does not name: so
-what it cannot say it leaves open, as upstream's `controller/openapi/builder` does.
+OpenAPI v3 takes structural schemas almost unchanged. OpenAPI v2 has no nullable, no logical
+junctors and no union types, and kubectl rejects fields that a schema's properties do not list. Like
+upstream's `controller/openapi/builder`, we leave open whatever v2 cannot express.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _V2_KEPT = (
     "additionalProperties", "example",
 )  # fmt: skip
 _ANYTHING = ("default", "example", "items", "additionalProperties")
-"""What may be empty and mean something."""
+"""Keywords whose empty value is significant."""
 _EITHER = [{"type": "integer"}, {"type": "string"}]
 
 
@@ -46,13 +46,13 @@ class CustomSchema:
 
 
 def name_of(resource: Resource, kind: str = "") -> str:
-    """`com.example.stable.v1.CronTab`: the group turned round, version, kind."""
+    """Return a name such as `com.example.stable.v1.CronTab`: reversed group, version and kind."""
     turned = ".".join(reversed(resource.group.split(".")))
     return f"{turned}.{resource.version}.{kind or resource.kind}"
 
 
 def names(custom: Sequence[CustomSchema]) -> Names:
-    """Lists included."""
+    """Return the schema names of the kinds and their lists."""
     found = {}
     for each in custom:
         resource = each.resource
@@ -62,7 +62,7 @@ def names(custom: Sequence[CustomSchema]) -> Names:
 
 
 def refer(kind: tuple[str, str], named: Names, reference: schemas.Reference) -> Document:
-    """The schema of a value of `kind` (apiVersion, kind), custom or not: a reference to it."""
+    """Return a reference to the schema of `kind`, a built-in or custom (apiVersion, kind)."""
     if kind in named:
         return {"$ref": reference(named[kind])}
     found = schema.type_for(*kind)
@@ -72,7 +72,7 @@ def refer(kind: tuple[str, str], named: Names, reference: schemas.Reference) -> 
 def definitions(
     custom: Sequence[CustomSchema], reference: schemas.Reference, version_2: bool = False
 ) -> Document:
-    """By name: each kind and its list."""
+    """Return the schemas of each kind and its list, by name."""
     found: Document = {}
     for each in custom:
         resource = each.resource
@@ -94,10 +94,10 @@ def _kind(custom: CustomSchema, reference: schemas.Reference, version_2: bool) -
 def _resource(
     reference: schemas.Reference, version_2: bool, metadata: str = schema.OBJECT_META
 ) -> Document:
-    """The fields of every object."""
+    """Return the apiVersion, kind and metadata properties."""
     fields: Document = {n: {"type": "string", "description": t} for n, t in _TYPE_META.items()}
     pointer = {"$ref": reference(schemas.public_name(metadata))}
-    beside = pointer if version_2 else {"allOf": [pointer]}  # a reference of version 3 stands alone
+    beside = pointer if version_2 else {"allOf": [pointer]}  # in v3, $ref cannot have siblings
     return {**fields, "metadata": {"description": _METADATA, **beside}}
 
 
@@ -117,7 +117,7 @@ def _list(resource: Resource, reference: schemas.Reference, version_2: bool) -> 
 
 
 def _node(raw: Mapping[str, Any], reference: schemas.Reference, version_2: bool) -> Document:
-    """A schema and all below it."""
+    """Convert a schema recursively."""
     found = _v2(raw) if version_2 else _v3(raw)
     if "properties" in found:
         properties = found["properties"].items()
@@ -133,7 +133,7 @@ def _node(raw: Mapping[str, Any], reference: schemas.Reference, version_2: bool)
 
 
 def _v3(raw: Mapping[str, Any]) -> Document:
-    """As it is, without what is empty: clients in Go would not write that back."""
+    """Drop empty values, which Go clients would omit when they write the schema back."""
     found = {n: value for n, value in raw.items() if n in _ANYTHING or value not in ([], {}, "")}
     if raw.get("x-kubernetes-int-or-string"):
         if "anyOf" not in found:
@@ -144,7 +144,7 @@ def _v3(raw: Mapping[str, Any]) -> Document:
 
 
 def _v2(raw: Mapping[str, Any]) -> Document:
-    """What version 2 can say of a schema."""
+    """Keep only what OpenAPI v2 can express."""
     found = {k: v for k, v in raw.items() if k in _V2_KEPT or k.startswith("x-kubernetes-")}
     if raw.get("nullable") or raw.get(PRESERVE):
         found.pop("items", None)

@@ -1,4 +1,4 @@
-"""One OpenAPI v2 document out of several servers'; and version 3 of who has only version 2."""
+"""Merges the OpenAPI v2 documents of several servers, and converts v2 to v3."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ Document = dict[str, Any]
 
 DEFINITIONS, SCHEMAS = "#/definitions/", "#/components/schemas/"
 SHARED = "io.k8s.apimachinery."
-"""Types of Kubernetes itself, which every server has; ours are told."""
+"""Prefix of the types that every server has. The merged document uses ours."""
 
 
 def trimmed(document: Mapping[str, Any], roots: Iterable[str]) -> Document:
-    """The part under these paths ("/apis/GROUP/VERSION"), with the definitions that it needs."""
+    """Keep only the paths under `roots` (`/apis/GROUP/VERSION`) and the definitions they use."""
     prefixes = tuple(f"{root}/" for root in roots)
     paths = {
         path: item
@@ -33,7 +33,7 @@ def trimmed(document: Mapping[str, Any], roots: Iterable[str]) -> Document:
 
 
 def merged(own: Document, others: Iterable[Document]) -> Document:
-    """Paths and definitions of all; a definition that differs from one of its name is renamed."""
+    """Merge paths and definitions. A conflicting definition is renamed."""
     paths, definitions = dict(own["paths"]), dict(own["definitions"])
     for other in others:
         renamed = {
@@ -50,7 +50,7 @@ def merged(own: Document, others: Iterable[Document]) -> Document:
 
 
 def upgraded(document: Document) -> Document:
-    """The same as OpenAPI v3, as far as kubectl reads it: schemas, paths, bodies, answers."""
+    """Convert the parts that kubectl reads to OpenAPI v3: schemas, paths, bodies and responses."""
     schemas = _mapped(document["definitions"], lambda ref: ref.replace(DEFINITIONS, SCHEMAS, 1))
     paths = _mapped(document["paths"], lambda ref: ref.replace(DEFINITIONS, SCHEMAS, 1))
     return {
@@ -130,7 +130,7 @@ def _mapped(value: Any, change: Callable[[str], str]) -> Any:
 
 
 def _references(value: Any) -> Iterable[str]:
-    """Names of definitions that are referred to."""
+    """Yield the names of the referenced definitions."""
     if isinstance(value, dict):
         for key, each in value.items():
             if key == "$ref" and isinstance(each, str):

@@ -1,4 +1,4 @@
-"""What can be done with each resource: paths, verbs and parameters, before any version's form."""
+"""The paths, verbs and parameters of each resource, independent of the OpenAPI version."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PATCH_TYPES = (
     "application/apply-patch+yaml",
 )
 CUSTOM_PATCH_TYPES = tuple(t for t in PATCH_TYPES if "strategic" not in t)
-"""kubectl patches strategically what says that it can be."""
+"""kubectl sends a strategic merge patch if the document lists that type."""
 BODY_TYPES = ("application/json", "application/yaml", "application/vnd.kubernetes.protobuf")
 
 WRITE_PARAMETERS = ("dryRun", "fieldManager", "fieldValidation")
@@ -39,7 +39,7 @@ PARAMETER_TYPES = {
     "timeoutSeconds": "integer", "gracePeriodSeconds": "integer",
 }  # fmt: skip
 PARAMETER_TEXTS = {
-    "allowWatchBookmarks": "Send events of type BOOKMARK, which tell how far a watch is.",
+    "allowWatchBookmarks": "Send events of type BOOKMARK, which report the watch's progress.",
     "continue": "Go on with the list whose last page had this token.",
     "dryRun": "All: check the request, and store nothing.",
     "fieldManager": "Who makes this change, for managedFields.",
@@ -52,9 +52,9 @@ PARAMETER_TEXTS = {
     "labelSelector": "A selector to restrict the list of returned objects by their labels.",
     "limit": "The most objects in one page of a list.",
     "orphanDependents": "Deprecated: use propagationPolicy.",
-    "pretty": "Indent the answer.",
+    "pretty": "Indent the response.",
     "propagationPolicy": "What happens to dependents: Orphan, Background or Foreground.",
-    "resourceVersion": "The version that the answer is to be of.",
+    "resourceVersion": "The resource version to read at.",
     "resourceVersionMatch": "How resourceVersion is meant: Exact or NotOlderThan.",
     "sendInitialEvents": "Begin a watch with the objects that there are.",
     "timeoutSeconds": "End the request after this time, whatever it is doing.",
@@ -64,8 +64,10 @@ PARAMETER_TEXTS = {
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One verb on one path. `sends` and `answers` are (apiVersion, kind), or None; `codes` are
-    those of success, with what they mean.
+    """One verb on one path.
+
+    `sends` and `answers` are the (apiVersion, kind) of the request and the response, or None.
+    `codes` are the success codes with their descriptions.
     """
 
     path: str
@@ -100,7 +102,7 @@ RETURNED = frozenset(
      "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io",
      "resourceslices.resource.k8s.io"}
 )  # fmt: skip
-"""What a delete answers with; other kinds' deletes say how it went."""
+"""Kinds whose deletion returns the object. Other kinds return a Status."""
 
 _VERBS = {
     "create": _Verb("post", "post", WRITE_PARAMETERS, False, True, (200, 201, 202)),
@@ -116,7 +118,7 @@ _VERBS = {
 
 
 NO_SCHEMA = ("ExecOptions", "AttachOptions", "PortForwardOptions", "ProxyOptions")
-"""The ends of kinds that are only ever read from a query."""
+"""Suffixes of the kinds that are read only from query parameters."""
 
 
 def operations(resources: Sequence[Resource]) -> Iterator[Operation]:
@@ -174,7 +176,7 @@ def render(
     path_parameters: Callable[[Operation], list[dict[str, Any]]],
     operation: Callable[[Operation], dict[str, Any]],
 ) -> tuple[dict[str, Any], list[str]]:
-    """The `paths` of a document in a version's form, and all types that they lead to."""
+    """Return a document's `paths` and the names of all types that they use."""
     paths: dict[str, Any] = {}
     types = {DELETE_OPTIONS, STATUS, schema.OBJECT_META, schema.LIST_META}
     for each in operations(resources):
@@ -187,7 +189,7 @@ def render(
 
 
 def patch_types(operation: Operation, custom: Container[tuple[str, str]]) -> tuple[str, ...]:
-    """The kinds of patches that an operation takes; `custom`: (apiVersion, kind)s."""
+    """Return the patch types that an operation accepts. `custom` holds the custom kinds."""
     return CUSTOM_PATCH_TYPES if operation.sends in custom else PATCH_TYPES
 
 

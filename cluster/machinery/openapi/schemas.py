@@ -12,7 +12,7 @@ Reference = Callable[[str], str]
 
 
 class Described(Protocol):
-    """What a type is for, and each of its fields; "" and nothing where nobody has said."""
+    """The descriptions of a type and its fields. They are empty if there are none."""
 
     @property
     def text(self) -> str: ...
@@ -30,7 +30,7 @@ def public_name(type_name: str) -> str:
 
 
 def reachable(roots: Iterable[str]) -> list[str]:
-    """The types that these types' fields lead to, themselves included, sorted."""
+    """Return these types and all types that their fields refer to, sorted."""
     seen: set[str] = set()
     waiting = list(roots)
     while waiting:

@@ -1,4 +1,4 @@
-"""OpenAPI v3: one document a group and version, as kubectl 1.27 and later ask for it."""
+"""OpenAPI v3: one document per group version, as kubectl 1.27 and later request."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ def document(
 
 
 _EITHER = {schema.QUANTITY: ("string", "number"), schema.INT_OR_STRING: ("integer", "string")}
-"""Types of two JSON types, which only version 3 can say."""
+"""Union types, which only v3 can express."""
 
 
 def _of_type(name: str, describe: schemas.Describe | None) -> dict[str, Any]:
-    """References stand alone in version 3: what is said beside one goes round it."""
+    """Return a type's schema. In v3, a reference with siblings is wrapped in `allOf`."""
     document = schemas.of_type(name, _reference, describe)
     if name in _EITHER:
         del document["type"]

@@ -1,7 +1,7 @@
-"""Patches: JSON patch, merge patch and strategic merge patch.
+"""Applies JSON patches, merge patches and strategic merge patches.
 
-Belongs here: applying a patch to a document. Does not: server-side apply, and validation of
-what comes out. Results are new objects; documents and patches are never changed.
+The result is a new object; the document and the patch are never modified. Server-side apply and
+validation of the result happen elsewhere.
 """
 
 from __future__ import annotations

@@ -19,14 +19,14 @@ from cluster.machinery.patch import copied
 
 MAX_OPERATIONS = 10_000
 MAX_COPIED_BYTES = 3 * 1024 * 1024
-"""Copies of copies grow without bound: both limits are upstream's."""
+"""Repeated copies grow exponentially. Both limits are upstream's."""
 
 _INDEX = re.compile(r"[+-]?[0-9]{1,9}")
 _ESCAPE = re.compile(r"~(?![01])")
 
 
 def apply(doc: Any, operations: Sequence[Mapping[str, Any]]) -> Any:
-    """The document after every operation in turn; PatchError if one cannot be done."""
+    """Apply the operations in order. Raises PatchError if one fails."""
     if not isinstance(operations, list | tuple):
         raise PatchError("a JSON patch must be a list of operations")
     if len(operations) > MAX_OPERATIONS:
@@ -40,7 +40,7 @@ def apply(doc: Any, operations: Sequence[Mapping[str, Any]]) -> Any:
 
 
 class _Patcher:
-    """The document in work, and how much has been copied so far."""
+    """The document being patched, and the number of bytes copied so far."""
 
     def __init__(self, doc: Any) -> None:
         self.doc = doc

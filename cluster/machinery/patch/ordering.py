@@ -1,4 +1,4 @@
-"""The order of a merged list: the patch decides about its items, the server about the rest."""
+"""Orders a merged list: the patch orders its own items, and the live list orders the rest."""
 
 from __future__ import annotations
 

@@ -23,14 +23,14 @@ _NO_FIELD = schema.Field("")
 
 
 def apply(doc: dict[str, Any], patch: dict[str, Any], type_name: str) -> dict[str, Any]:
-    """The document, of an API type, with the patch merged in; PatchError if it cannot be."""
+    """Return the document with the patch merged in. Raises PatchError."""
     if not isinstance(patch, dict):
         raise PatchError("a strategic merge patch must be an object")
     return _merge_map(copied(doc), copied(patch), type_name)
 
 
 def _field(type_name: str, name: str) -> schema.Field:
-    """How a field merges; plainly for types and fields that the tables do not know."""
+    """Return a field's merge settings. Unknown types and fields get the defaults."""
     if type_name.startswith("{}"):
         return schema.Field(type_name[2:])
     definition = schema.find(type_name)
@@ -56,7 +56,7 @@ def _merge_map(original: dict[str, Any], patch: dict[str, Any], type_name: str) 
 
 
 def _take_prefixed(patch: dict[str, Any], prefix: str) -> dict[str, list[Any]]:
-    """The lists under `prefix`NAME, by NAME; they leave the patch."""
+    """Remove the keys `prefix`NAME from the patch, and return their lists by NAME."""
     found = {}
     for key in [key for key in patch if key.startswith(prefix)]:
         value = patch.pop(key)
@@ -162,7 +162,7 @@ def _key_of(field: schema.Field) -> Callable[[Any], Any]:
 def _merge_keyed(
     original: list[Any], patch: list[Any], field: schema.Field, order: list[Any] | None
 ) -> list[Any]:
-    """A list of maps that are found again by their merge key."""
+    """Merge a list of maps by its merge key."""
     plain, gone, replace = _split_directives(patch, field)
     if replace:
         return [_without_directives(item, keep_nulls=True) for item in plain]
@@ -226,7 +226,7 @@ def _check_order(keys: Sequence[Any], order: list[Any], field: schema.Field) -> 
 
 
 def _reorder(original: dict[str, Any], name: str, order: list[Any], field: schema.Field) -> None:
-    """`$setElementOrder` alone: the list's content stays."""
+    """Apply `$setElementOrder` to a list whose content does not change."""
     current = original.get(name)
     if isinstance(current, list):
         original[name] = interleave(current, current, order, _key_of(field))

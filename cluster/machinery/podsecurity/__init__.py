@@ -1,7 +1,7 @@
-"""The Pod Security Standards of Kubernetes 1.36: what a pod may not do at a level. Pure.
+"""The Pod Security Standards of Kubernetes 1.36 (pure).
 
-`rules` are the checks of `baseline` and `restricted`, `evaluation` picks those of a level and
-version and words what they find; `policy` reads the labels of a namespace.
+`baseline` and `restricted` contain the checks. `evaluation` selects those of a level and version
+and formats the violations. `policy` reads a namespace's labels.
 """
 
 from cluster.machinery.podsecurity.evaluation import violations

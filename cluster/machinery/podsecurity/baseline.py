@@ -63,7 +63,7 @@ def capabilities(pod: Pod) -> str:
 
 
 def added_capabilities(pod: Pod, allowed: frozenset[str]) -> tuple[list[str], set[str]]:
-    """(the containers that add others than these, what they add)."""
+    """Return the containers that add capabilities outside `allowed`, and those capabilities."""
     names, added = [], set()
     for container in pod.containers():
         given = (container.get("securityContext") or {}).get("capabilities") or {}

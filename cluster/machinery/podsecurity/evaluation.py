@@ -1,4 +1,4 @@
-"""Which checks a level and a version ask for, and what they say together."""
+"""Selects and runs the checks of a level and version."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.podsecurity.policy import Level
 
 @dataclass(frozen=True)
 class Check:
-    """`since`: the minor version; `replaced`: that in which a stricter check stands for it."""
+    """A check that applies from minor version `since` until a stricter one has `replaced` it."""
 
     reason: str
     run: Callable[[Pod], str]

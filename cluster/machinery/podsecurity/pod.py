@@ -1,4 +1,4 @@
-"""A pod as the checks look at it, and the words that they share."""
+"""The view of a pod that the checks use, and helpers for their messages."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ class Pod:
 
     @property
     def windows(self) -> bool:
-        """Rules that make no sense there are not asked, since 1.25."""
+        """Whether the Linux-only checks are skipped, which they are for Windows since 1.25."""
         return self.version >= (1, 25) and (self.spec.get("os") or {}).get("name") == "windows"
 
     @property
     def own_users(self) -> bool:
-        """Root in a user namespace is nobody outside: since 1.35 it may be root."""
+        """Whether the pod has a user namespace, in which it may run as root since 1.35."""
         return self.version >= (1, 35) and self.spec.get("hostUsers") is False
 
     def containers(self) -> Iterator[Object]:
@@ -48,7 +48,7 @@ def plural(word: str, names: list[str]) -> str:
 
 
 def sentences(pod_too: bool, names: list[str], rest: str) -> str:
-    """`pod and container "a" REST`; "" if nobody is meant."""
+    """Return `pod and container "a" REST`, or an empty string if neither is affected."""
     who = ["pod"] if pod_too else []
     if names:
         who.append(plural("container", names))

@@ -34,7 +34,10 @@ class Policy:
 
 
 def read(labels: Mapping[str, str], defaults: Mapping[str, str]) -> Policy:
-    """`defaults` by the name of a label without its prefix. What is not valid enforces most."""
+    """Read the policy. An invalid `enforce` label means restricted.
+
+    `defaults` is keyed by label name without the prefix.
+    """
     levels = []
     for mode in ("enforce", "audit", "warn"):
         name = labels.get(PREFIX + mode, defaults.get(mode, "privileged"))
@@ -46,7 +49,7 @@ def read(labels: Mapping[str, str], defaults: Mapping[str, str]) -> Policy:
 
 
 def problems(labels: Mapping[str, str]) -> list[Cause]:
-    """What is wrong with labels that a namespace is to get."""
+    """Validate a namespace's pod security labels."""
     found = []
     for mode in ("enforce", "audit", "warn"):
         key = PREFIX + mode

@@ -1,7 +1,7 @@
-"""Tables: what `kubectl get` prints is decided by the server, one row an object.
+"""Builds the Tables that `kubectl get` prints, with one row per object.
 
-Belongs here: what tables are made of. The columns of a kind, as a 1.36 server chooses them, are in
-its file in `cluster.machinery.builtin`. Does not belong here: negotiating or encoding the answer.
+The columns of each kind match those of kube-apiserver 1.36 and are defined in the kind's module in
+`cluster.machinery.builtin`. The API server negotiates and encodes the response.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ GENERIC = Printer((NAME, Column("Created At", "date")), _generic)
 
 
 def printer(resource: Resource) -> Printer:
-    """Of a built-in kind's own; others show their name and the time of their creation."""
+    """Return a built-in kind's printer, or one that shows the name and the creation time."""
     kind = builtin.find({"apiVersion": resource.api_version, "kind": resource.kind})
     return kind.printer or GENERIC
 
@@ -41,10 +41,10 @@ def table(
     columns_included: bool = True,
     found: Printer | None = None,
 ) -> dict[str, Any]:
-    """A Table of these objects. `include_object`: None, Metadata or Object, in each row.
+    """Build a Table. `include_object` is None, Metadata or Object, and applies to each row.
 
-    `columns_included=False` leaves the definitions out: in a watch only the first event has them.
-    `found` prints what is not in the table of printers.
+    `columns_included=False` omits the column definitions, which only the first event of a watch
+    has. `found` overrides the printer, for kinds that are not built in.
     """
     found = found or printer(resource)
     rows = [_row(found, obj, now_s, include_object, api_version) for obj in objects]

@@ -1,4 +1,4 @@
-"""What a printer is: columns, and a function from an object to its cells."""
+"""Printers: a list of columns, and a function that returns an object's cells."""
 
 from __future__ import annotations
 

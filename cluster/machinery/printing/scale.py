@@ -1,4 +1,4 @@
-"""Rows of `/scale`, whatever is scaled."""
+"""The printer of the `/scale` subresource."""
 
 from __future__ import annotations
 
@@ -18,4 +18,4 @@ def _scale(obj: meta.Object, now_s: float) -> Cells:
 
 
 SCALE = Printer((NAME, Column("Desired", "integer"), Column("Available", "integer"), AGE), _scale)
-"""Rows of `/scale`, whatever is scaled."""
+"""Used for the Scale of every kind."""

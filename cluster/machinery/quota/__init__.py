@@ -1,7 +1,7 @@
-"""Resource quotas: what an object counts for, and which quotas count it. Pure.
+"""Computes an object's quota usage, and which quotas track it (pure).
 
-Amounts are ints of nano units (`machinery.quantity`) by the name that a quota gives them
-("requests.cpu", "count/deployments.apps").
+Amounts are ints of nano units (see `machinery.quantity`), keyed by quota resource name, such as
+`requests.cpu` or `count/deployments.apps`.
 """
 
 from cluster.machinery.quota.devices import CLAIMS, OF_DEVICES, Beside, is_for_pod, is_shared

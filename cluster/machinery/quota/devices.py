@@ -1,7 +1,7 @@
-"""Devices of ResourceClaims, and the extended resources that their classes stand for. Pure.
+"""Quota usage of ResourceClaims' devices and of the extended resources they provide (pure).
 
-A quota on `requests.example.com/gpu` counts these devices, too, whoever asks for them: a pod by the
-name of the resource, or a claim by the name of the class.
+A quota on `requests.example.com/gpu` counts such devices whether a pod requests them by resource
+name or a claim requests them by class name.
 """
 
 from __future__ import annotations
@@ -14,38 +14,38 @@ from cluster.machinery.meta import Object
 from cluster.machinery.pod_amounts import Amounts
 
 OF_DEVICES = ".deviceclass.resource.k8s.io/devices"
-"""After the name of a DeviceClass."""
+"""Suffix after the name of a DeviceClass."""
 MOST_DEVICES = 32
-"""That one claim can get."""
+"""Maximum number of devices per claim."""
 CLAIMS = "resourceclaims.resource.k8s.io"
 _REQUESTS = "requests."
 
 
 @dataclass(frozen=True)
 class Beside:
-    """What else in the cluster decides how the claims of a namespace count."""
+    """The cluster state that affects how a namespace's claims are counted."""
 
     classes: Mapping[str, str]
     """The extended resource of each DeviceClass; "" for one without."""
     find_pod: Callable[[str], Object | None]
-    """By name."""
+    """Finds a pod by name."""
     claims: Callable[[], Iterable[Object]]
 
 
 def is_shared(name: str) -> bool:
-    """Whether pods and claims may both count for this name of a quota."""
+    """Return whether both pods and claims can count towards this quota resource."""
     resource = name.removeprefix(_REQUESTS)
     return resource != name and extended_resources.may_be_devices(resource)
 
 
 def is_for_pod(claim: Object) -> bool:
-    """Whether the scheduler made it for a pod that asks for extended resources."""
+    """Return whether the scheduler created the claim for a pod's extended resources."""
     notes = claim["metadata"].get("annotations") or {}
     return bool(notes.get(extended_resources.CLAIM) == "true")
 
 
 def by_class(claim: Object) -> Amounts:
-    """How many the claim asks for; of alternatives, the one that takes most of a class."""
+    """Return the requested devices by class. Of alternatives, the largest counts."""
     found: Amounts = {}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         most: Amounts = {}
@@ -59,7 +59,7 @@ def by_class(claim: Object) -> Amounts:
 
 
 def as_extended(devices: Amounts, classes: Mapping[str, str]) -> Amounts:
-    """By the names that quotas have for extended resources; `devices` are by class."""
+    """Convert device counts by class to quota names of extended resources."""
     found: Amounts = {}
     for name, amount in devices.items():
         own = [extended_resources.OF_CLASS + name, classes[name]] if name in classes else []
@@ -70,9 +70,9 @@ def as_extended(devices: Amounts, classes: Mapping[str, str]) -> Amounts:
 
 
 def pod_of(claim: Object, beside: Beside) -> Object | None:
-    """The pod whose extended resources the claim stands for: the pod counts for them already.
+    """Return the pod whose extended resources this claim backs. The pod is already charged.
 
-    One claim of each pod is believed to be that, the one that the pod's status names or the first.
+    Only one claim per pod qualifies: the one in the pod's status, or else the oldest.
     """
     owner = meta.controller_of(claim)
     if not is_for_pod(claim) or owner is None or owner["kind"] != "Pod":

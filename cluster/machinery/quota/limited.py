@@ -1,7 +1,7 @@
-"""What may be used only where a quota allows it: limitedResources of the plugin's configuration.
+"""Resources that can be used only if a quota covers them (`limitedResources`).
 
-As upstream's ResourceQuotaConfiguration: entries name a resource (apiGroup, resource), what of its
-usage is limited (matchContains: parts of names), and scopes (matchScopes) that are.
+As in upstream's ResourceQuotaConfiguration, an entry names a resource (apiGroup, resource),
+substrings of the limited usage names (matchContains) and limited scopes (matchScopes).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Limited = Sequence[Mapping[str, Any]]
 
 
 def uncovered(limited: Limited, resource: Resource, obj: Object, quotas: Iterable[Object]) -> str:
-    """Why the object may not be created with these quotas; "" if it may."""
+    """Return why these quotas do not cover the object, or an empty string if they do."""
     entries = [e for e in limited if _concerns(e, resource)]
     if not entries:
         return ""
@@ -58,7 +58,7 @@ def _quota_of(term: Mapping[str, Any]) -> Object:
 
 
 def _covered(term: Mapping[str, Any], quotas: Iterable[Object]) -> bool:
-    """Whether a quota that counts the object is about this scope."""
+    """Return whether one of the quotas has this scope."""
     for quota in quotas:
         spec = quota.get("spec") or {}
         selected = (spec.get("scopeSelector") or {}).get("matchExpressions") or ()

@@ -1,4 +1,4 @@
-"""What a pod asks for: the sum of its containers, or the peak while it initialises."""
+"""A pod's requests and limits: the sum of its containers, or the peak during initialization."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def amounts(spec: Object, part: Part) -> Amounts:
 
 
 def of(holder: Object, part: Part) -> Amounts:
-    """Of one container (or of the pod's own `resources`)."""
+    """Return the amounts of one container, or the pod-level amounts."""
     return _parsed((holder.get("resources") or {}).get(part))
 
 

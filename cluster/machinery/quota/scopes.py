@@ -13,7 +13,7 @@ AFFINITIES = ("podAffinity", "podAntiAffinity")
 
 
 def counts(quota: Object, resource: Resource, obj: Object) -> bool:
-    """A quota without scopes counts everything; of the others most count pods only."""
+    """Return whether the quota's scopes match the object. Most scopes match only pods."""
     spec = quota.get("spec") or {}
     terms = [{"scopeName": name, "operator": "Exists"} for name in spec.get("scopes") or ()]
     terms += (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
@@ -64,7 +64,7 @@ def _claim(term: Mapping[str, Any], claim: Object) -> bool:
 
 
 def _attributes_classes(claim: Object) -> set[str]:
-    """While a volume gets other attributes, it counts for both classes."""
+    """Return a claim's attributes classes. During a modification, it counts for both."""
     status = claim.get("status") or {}
     target = (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName")
     wanted = (claim.get("spec") or {}).get("volumeAttributesClassName")
@@ -85,7 +85,7 @@ def _selects(term: Mapping[str, Any], value: str) -> bool:
 
 
 def _crosses(affinity: Object) -> bool:
-    """Whether a pod is placed by the pods of other namespaces."""
+    """Return whether the affinity refers to pods in other namespaces."""
     for kind in AFFINITIES:
         found = affinity.get(kind) or {}
         terms = [*(found.get("requiredDuringSchedulingIgnoredDuringExecution") or ())]

@@ -23,12 +23,11 @@ FINISHED = ("Succeeded", "Failed")
 REQUIRED = frozenset(
     {"cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"}
 )
-"""What a pod must say if a quota counts it."""
+"""Resources that a pod must specify if a quota tracks them."""
 
 
 def of(resource: Resource, obj: Object, beside: Beside | None = None) -> Amounts:
-    """Everything that the object counts for. Without `beside` a claim counts for no extended
-    resources."""
+    """Return the object's usage. Without `beside`, claims use no extended resources."""
     found = {f"count/{resource.group_resource}": ONE}
     if resource.group_resource == devices.CLAIMS:
         return found | _devices(obj, beside)
@@ -96,7 +95,7 @@ def _claim(claim: Object) -> Amounts:
 
 
 def unspecified(pod: Object, hard: Iterable[str]) -> dict[str, list[str]]:
-    """What a quota on these amounts demands that each container says, and who does not."""
+    """Return, for each required resource in `hard`, the containers that do not specify it."""
     missing: dict[str, list[str]] = {}
     spec = pod.get("spec") or {}
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]

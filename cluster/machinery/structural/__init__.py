@@ -1,8 +1,8 @@
-"""Structural schemas: what describes the objects of a CustomResourceDefinition.
+"""Structural schemas, which describe the objects of a CustomResourceDefinition.
 
-Belongs here: the parsed schema, whether it is structural, and what it does to objects (pruning,
-defaulting, validation, rules). Does not: the definition's other parts
-(`cluster.machinery.customresources`), the rules' language (`cluster.machinery.cel`).
+This package parses and checks a schema, and applies it to objects: pruning, defaulting, validation
+and CEL rules. The rest of a CRD is in `cluster.machinery.customresources`, and the CEL language is
+in `cluster.machinery.cel`.
 """
 
 from cluster.machinery.structural.schema import Structural, parse

@@ -30,7 +30,7 @@ _FORMATS = {"byte": types.BYTES, "date": types.TIMESTAMP, "date-time": types.TIM
 _LEAST_BYTES = {"int": 1, "double": 1, "bool": 4, "string": 2, "bytes": 2, "list": 2, "map": 2,
                 "dyn": 1, types.TIMESTAMP.name: 21, types.DURATION.name: 3}  # fmt: skip
 _KEY = Type("string", max_size=0)
-"""Of a map: upstream reckons with keys that are empty, and rules of public CRDs rely on it."""
+"""The type of map keys. Upstream estimates them as empty, and public CRDs rely on that."""
 SELF_TYPE = "selfType"
 
 
@@ -44,7 +44,7 @@ def escape(name: str) -> str | None:
 
 
 def type_of(node: Structural, name: str = SELF_TYPE) -> Type | None:
-    """The type of what stands at a node; None for what CEL cannot reach."""
+    """Return a node's CEL type, or None if CEL cannot access the node."""
     if node.int_or_string:
         return types.DYN
     if node.type == "string":
@@ -80,7 +80,7 @@ def _list(node: Structural, name: str) -> Type | None:
 
 
 def max_items(node: Structural) -> int:
-    """How many items or pairs may stand at a node."""
+    """Return the maximum number of items or entries at a node."""
     key, overhead = ("maxItems", 1) if node.type == "array" else ("maxProperties", 6)
     most = node.raw.get(key)
     child = node.items if node.type == "array" else node.additional
@@ -90,7 +90,7 @@ def max_items(node: Structural) -> int:
 
 
 def least_bytes(node: Structural) -> int:
-    """The size of the smallest JSON text that can stand at a node."""
+    """Return the size of the smallest JSON value that is valid at a node."""
     if node.type != "object" or node.additional is not None:
         if node.raw.get("format") == "date":
             return 12
@@ -157,7 +157,7 @@ def _text(value: str, form: str) -> Any:
         if form == "duration":
             return clock.parse_duration(value)
     except (EvaluationError, binascii.Error, ValueError):
-        return value  # the schema's own validation says what is wrong
+        return value  # schema validation reports the error
     return value
 
 

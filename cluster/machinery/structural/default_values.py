@@ -1,4 +1,4 @@
-"""Whether the defaults that a schema gives are objects that it would accept."""
+"""Checks that a schema's default values are valid under that schema."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cluster.machinery.structural.schema import ROOT_FIELDS, Structural, join
 from cluster.machinery.validation.field import ErrorList
 
 Surround = Callable[[Any], Any]
-"""Puts a default into the resource whose apiVersion, kind or metadata it is a part of."""
+"""Wraps a default for apiVersion, kind or metadata in its enclosing resource."""
 
 
 def check(node: Structural, path: str, errors: ErrorList, surround: Surround | None = None) -> None:
-    """Append causes against defaults anywhere in the schema at `path`."""
+    """Validate all defaults in the schema at `path`."""
     if not node.has_defaults:
         return
     if node.has_default:
@@ -59,7 +59,7 @@ def _refuse_unknown(value: Any, node: Structural, path: str, errors: ErrorList) 
 
 
 def _inside(found: ErrorList, path: str) -> ErrorList:
-    """The same causes, told of the default at `path`."""
+    """Prefix the errors' fields with `path`."""
     return ErrorList(
         type(cause)(cause.reason, cause.message, join(path, cause.field).replace(".[", "["))
         if cause.field

@@ -62,7 +62,7 @@ def _null(value: Any, node: Structural) -> bool:
 
 
 def drop_nulls(value: Any, node: Structural) -> None:
-    """In place: a null where none may be, and where no default takes its place, is absent."""
+    """Remove nulls from fields that are neither nullable nor defaulted, in place."""
     if isinstance(value, list):
         for item in value if node.items is not None else ():
             drop_nulls(item, node.items)  # type: ignore[arg-type]

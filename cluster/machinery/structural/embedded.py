@@ -1,4 +1,4 @@
-"""Embedded resources are resources: they have an apiVersion, a kind and valid metadata."""
+"""Validates the apiVersion, kind and metadata of embedded resources."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MIXED_CASE = "may have mixed case, but should otherwise match: "
 
 
 def validate_embedded(value: Any, node: Structural, errors: ErrorList, path: str = "") -> None:
-    """Append causes against every embedded resource in an object."""
+    """Validate every embedded resource in an object."""
     if isinstance(value, list):
         for at, item in enumerate(value if node.items is not None else ()):
             validate_embedded(item, node.items, errors, f"{path}[{at}]")  # type: ignore[arg-type]
@@ -29,7 +29,7 @@ def validate_embedded(value: Any, node: Structural, errors: ErrorList, path: str
 
 
 def validate_resource(value: dict[str, Any], path: str, errors: ErrorList) -> None:
-    """Append causes against the apiVersion, kind and metadata of one resource."""
+    """Validate the apiVersion, kind and metadata of one resource."""
     for name, check in (("apiVersion", _group_version), ("kind", _kind)):
         _type_name(value.get(name), join(path, name), check, errors)
     if value.get("metadata") is not None:
@@ -56,7 +56,7 @@ def _kind(text: str) -> list[str]:
 
 
 def _metadata(found: Any, path: str, errors: ErrorList) -> None:
-    """Names may be those of any kind: whatever can stand in a path."""
+    """Validate metadata. The kind is unknown, so any valid path segment is a valid name."""
     wrong = typecheck.check_types(found, schema.OBJECT_META)
     if wrong:
         errors.invalid(path, found, wrong[0])

@@ -1,4 +1,4 @@
-"""x-kubernetes-validations at work: rules over an object, and over its change."""
+"""Evaluates x-kubernetes-validations rules on objects and their updates."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from cluster.machinery.structural.values import ABSENT, by_keys, key_of
 from cluster.machinery.validation.field import ErrorList
 
 CALL_BUDGET = 1_000_000.0
-"""Of one evaluation of one rule."""
+"""Cost limit for one evaluation of one rule."""
 OBJECT_BUDGET = 10_000_000.0
-"""Of all rules on one object."""
+"""Cost limit for all rules on one object."""
 BLOCKING = (
     "FieldValueNotSupported",
     "FieldValueRequired",
@@ -26,7 +26,7 @@ BLOCKING = (
     "FieldValueTooMany",
     "FieldValueTypeInvalid",
 )
-"""An object with such errors is not what the rules' types say."""
+"""With these errors, the object does not match the rules' types, so no rule is run."""
 NOT_CHECKED = (
     "some validation rules were not checked because the object was invalid; correct the existing "
     "errors to complete validation"
@@ -58,7 +58,7 @@ class Rules:
         self._root = _compile(structural) if structural.has_rules else None
 
     def validate(self, new: Any, old: Any, errors: ErrorList) -> None:
-        """Append a cause for each rule that does not hold; `old`: ABSENT for a new object."""
+        """Append an error for each failing rule. `old` is ABSENT for a new object."""
         if self._root is None:
             return
         if any(cause.reason in BLOCKING for cause in errors):
@@ -97,7 +97,7 @@ class _Run:
             self.visit(item, before, child, place)
 
     def rules(self, new: Any, old: Any, node: _Node, path: str) -> None:
-        """What has not changed is judged by its transition rules only."""
+        """Evaluate a node's rules. Only transition rules apply to an unchanged value."""
         unchanged = old is not ABSENT and new == old
         value = value_of(new, node.structural)
         before = ABSENT if old is ABSENT else value_of(old, node.structural)
@@ -148,7 +148,7 @@ class _Run:
             raise _Spent from None
 
     def message(self, rule: Rule, variables: dict[str, Any]) -> str:
-        """By the messageExpression where it gives a usable text."""
+        """Return the messageExpression's result if it is usable, otherwise the static message."""
         usual = (rule.raw.get("message") or "").strip()
         usual = usual or f"failed rule: {rule.raw['rule'].strip()}"
         if rule.message is None:
@@ -190,7 +190,7 @@ def _failure(error: CelError, text: str) -> str:
 
 
 def _below(new: Any, old: Any, node: _Node, path: str) -> Iterator[tuple[Any, Any, _Node, str]]:
-    """What stands below and has rules, each with what it was before, where that is known."""
+    """Yield the children that have rules, each with its old value if there is one."""
     if isinstance(new, dict):
         before = old if isinstance(old, dict) else {}
         for name, item in new.items():

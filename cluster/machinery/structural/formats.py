@@ -1,4 +1,4 @@
-"""The string formats that apiextensions checks; any other is not judged."""
+"""The string formats that apiextensions validates. Other formats are ignored."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _CREDIT = re.compile(r"[\d -]{13,25}")
 
 
 def holds(name: str, value: str) -> bool:
-    """Whether text has a format; formats that upstream does not know hold always."""
+    """Return whether a string has the format. Unknown formats accept every string."""
     check = _CHECKS.get(name)
     return check is None or check(value)
 

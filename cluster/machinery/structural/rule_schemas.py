@@ -1,4 +1,4 @@
-"""x-kubernetes-validations of a schema: whether the rules compile, and what they cost at most."""
+"""Checks that a schema's x-kubernetes-validations compile and stay within the cost limits."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Rule:
 
     @property
     def uses_old(self) -> bool:
-        """A transition rule: it is about a change."""
+        """Whether this is a transition rule, which refers to `oldSelf`."""
         programs = [self.program, *([self.message] if self.message is not None else [])]
         return any(program.uses("oldSelf") for program in programs)
 
@@ -95,7 +95,7 @@ def field_path(text: str, node: Structural) -> str | None:
 
 @dataclass(slots=True)
 class _Spent:
-    """What the rules of a whole schema may cost, with the costliest and where they stand."""
+    """The estimated cost of all rules of a schema, and the cost and path of each."""
 
     total: float = 0.0
     parts: list[tuple[float, str]] | None = None
@@ -106,7 +106,7 @@ class _Spent:
 
 
 def check(node: Structural, path: str, errors: ErrorList) -> None:
-    """Append every cause against rules anywhere in a schema at `path`."""
+    """Validate all rules in the schema at `path`."""
     spent = _Spent()
     _check(node, path, errors, 1.0, True, spent)
     if spent.total <= MAX_SCHEMA_COST:

@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList
 
 MAX_DEPTH = 100
 MAX_JUNCTORS = 30
-"""Of value validations in each other; upstream leaves this to the size of a request."""
+"""Maximum nesting of logical junctors. Upstream limits it only by the request size."""
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 UNSUPPORTED = {
     "id": "id is not supported",
@@ -32,19 +32,22 @@ STRUCTURE_ONLY = {
     "x-kubernetes-list-type": "undefined", "x-kubernetes-map-type": "undefined",
     "x-kubernetes-validations": "empty",
 }  # fmt: skip
-"""What junctors may not say, and what it has to be there."""
+"""Keywords that are forbidden inside junctors, with the value that the message requires."""
 INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 
 
 def check(raw: Raw, path: str, errors: ErrorList) -> None:
-    """Append every reason why the schema is refused. `path` is that of the schema itself."""
+    """Append every reason to reject the schema. `path` is the path of the schema itself."""
     _node(raw, path, errors, _Place(root=True, level="root"))
 
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """Where a node stands: what its lack of a type is called, how deep it is, whether it describes
-    a resource's apiVersion, kind or metadata, and where defaults are forbidden."""
+    """The context of a schema node.
+
+    It records the wording for a missing type, the depth, whether the node describes a resource's
+    apiVersion, kind or metadata, and why defaults are forbidden.
+    """
 
     level: str
     root: bool = False
@@ -56,7 +59,7 @@ class _Place:
         return replace(self, level=level, root=False, depth=self.depth + 1, **changes)
 
     def property(self, raw: Raw, name: str) -> _Place:
-        """The place of a field of the object that `raw` describes."""
+        """Return the context of a property of the object that `raw` describes."""
         resource = self.root or raw.get("x-kubernetes-embedded-resource")
         if not resource or name not in ROOT_FIELDS:
             return self.below("object fields")
@@ -64,7 +67,7 @@ class _Place:
         return self.below("object fields", inside_meta=True, no_defaults=reason)
 
     def value(self) -> _Place:
-        """That of a map's values. Which labels there will be is not known, so none has one."""
+        """Return the context of a map's values. Inside metadata, they cannot have defaults."""
         if not self.inside_meta:
             return self.below("object fields")
         reason = "inside additionalProperties applying to object metadata"
@@ -177,7 +180,7 @@ def _embedded(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
 
 
 def _resource_fields(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
-    """What a resource's schema may say of apiVersion, kind and metadata."""
+    """Check the restrictions on apiVersion, kind and metadata in a resource's schema."""
     if not place.root and not raw.get("x-kubernetes-embedded-resource"):
         return
     for name in ROOT_FIELDS:
@@ -303,7 +306,7 @@ def _children(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
 def _values(
     raw: Raw, path: str, errors: ErrorList, structure: Raw, origin: str, depth: int = 0
 ) -> None:
-    """Junctors repeat no structure, and specify nothing that the structure has not."""
+    """Check that junctors define no structure and mention only fields that the schema has."""
     int_or_string = raw is structure and raw.get("x-kubernetes-int-or-string")
     for junctor in JUNCTORS:
         for at, each in enumerate(raw.get(junctor) or ()):

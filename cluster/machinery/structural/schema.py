@@ -1,4 +1,4 @@
-"""The parsed form of a structural schema: a tree of what may stand where."""
+"""The parsed form of a structural schema."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ ROOT_FIELDS = ("apiVersion", "kind", "metadata")
 
 @dataclass(slots=True)
 class Structural:
-    """One node. `raw` is the JSON schema itself, for its value validations.
+    """One node. `raw` is the JSON schema itself, which holds the value validations.
 
-    `additional` is the schema of a map's values; `open` says that other fields are not dropped,
-    for `additionalProperties` is true, or false: then they are refused.
+    `additional` is the schema of a map's values. `open` means that unknown fields are not pruned,
+    because `additionalProperties` is a boolean. If it is false, validation rejects them.
     """
 
     raw: Raw
@@ -64,7 +64,7 @@ class Structural:
 
 
 def parse(raw: Raw, root: bool = True) -> Structural:
-    """Of an `openAPIV3Schema` that has passed validation; `{}` describes anything."""
+    """Parse a validated `openAPIV3Schema`. `{}` accepts anything."""
     additional = raw.get("additionalProperties")
     items = raw.get("items")
     node = Structural(

@@ -1,8 +1,7 @@
-"""Objects against a structural schema: every keyword that a definition may use.
+"""Validates objects against a structural schema, with every keyword that a CRD may use.
 
-Reasons and messages are those that apiextensions makes of the errors of kube-openapi. On an
-update what has not changed is not judged again (ratcheting), with items of map lists found by
-their keys.
+Reasons and messages are those that apiextensions derives from kube-openapi's errors. On update,
+unchanged values are not validated again (ratcheting). Items of map lists are matched by their keys.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ ABSENT: Any = object()
 
 
 def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT) -> None:
-    """Append every cause against an object; `old` is what it replaces."""
+    """Append all errors of an object. `old` is the object that it replaces."""
     _structural(value, node, "", errors, old)
 
 
@@ -97,7 +96,7 @@ def _unique(value: list[Any], node: Structural, path: str, errors: ErrorList) ->
 def _value(
     value: Any, raw: Raw, path: str, errors: ErrorList, node: Structural | None = None
 ) -> bool:
-    """The value validations of one node; False if the type is wrong and nothing else matters."""
+    """Apply one node's value validations. Returns False if the type is wrong."""
     int_or_string = bool(raw.get("x-kubernetes-int-or-string"))
     if value is None and (raw.get("nullable") or not (raw.get("type") or int_or_string)):
         return False
@@ -128,7 +127,7 @@ def _refuse_others(value: Mapping[str, Any], raw: Raw, path: str, errors: ErrorL
 
 
 def _nested(value: Any, raw: Raw, path: str, errors: ErrorList) -> None:
-    """A schema below a junctor, which has value validations only, at any depth."""
+    """Validate against a schema inside a junctor, which has only value validations."""
     if not _value(value, raw, path, errors):
         return
     if isinstance(value, dict):
@@ -269,7 +268,7 @@ def shown(value: Any) -> Any:
 
 
 def _errors(value: Any, raw: Raw, path: str) -> ErrorList:
-    """What one branch says. Each is asked once: asking again would double with every nesting."""
+    """Return one branch's errors. Evaluating a branch twice would be exponential in depth."""
     errors = ErrorList()
     _nested(value, raw, path, errors)
     return errors

@@ -1,7 +1,7 @@
-"""Generated facts about the API, and the one function that reads them.
+"""Loads the tables that scripts/generate-tables writes.
 
-Belongs here: what scripts/generate-tables writes. pointers.json has the scalar fields that are
-pointers in Go, whose zero is a value that somebody set (`replicas: 0`). Does not: rules and code.
+pointers.json lists the scalar fields that are pointers in Go, in which zero differs from unset
+(`replicas: 0`).
 """
 
 from __future__ import annotations

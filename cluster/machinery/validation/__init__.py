@@ -1,12 +1,11 @@
-"""Upstream's validation: whether an object may be stored, and in its place of an older one.
+"""Validates creates and updates, with upstream's field paths, reasons and messages.
 
-Belongs here: applying the rules, and those that many kinds share (metadata, pods' specs, formats).
-Those of a kind are in its file in `cluster.machinery.builtin`. All are rules on objects that are
-decoded, type-checked and defaulted; what needs other objects or the request is admission. Field
-paths, reasons and messages are upstream's.
+This package has the rules that many kinds share: metadata, pod specs and formats. The rules of each
+kind are in `cluster.machinery.builtin`. They all take decoded, type-checked and defaulted objects.
+Checks that need other objects or the request belong to admission.
 
-One rule is left out on purpose: upstream forbids loopback addresses in endpoints and external IPs,
-and here pods and nodes can have them.
+One upstream rule is omitted on purpose: loopback addresses are allowed in endpoints and external
+IPs, because pods and nodes can have them here.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ __all__ = ["Cause", "validate_create", "validate_update"]
 
 
 def validate_create(obj: Object) -> list[Cause]:
-    """Every reason why the object may not be created; none: it may."""
+    """Return all validation errors of a new object."""
     errors = ErrorList()
     metadata.validate(obj, errors)
     kind = builtin.find(obj)
@@ -31,10 +30,10 @@ def validate_create(obj: Object) -> list[Cause]:
 
 
 def validate_update(new: Object, old: Object, *, subresource: str = "") -> list[Cause]:
-    """Every reason why `new` may not take the place of `old`, which was stored.
+    """Return all validation errors of an update from the stored object `old` to `new`.
 
-    Through a `subresource` other fields may change: a pod's spec through ephemeralcontainers,
-    resize and binding.
+    A `subresource` can allow more changes: ephemeralcontainers, resize and binding change a pod's
+    spec.
     """
     errors = ErrorList()
     errors.made_worse(metadata.validate_changed, new, old)

@@ -1,5 +1,4 @@
-"""Questions of what somebody may do: SubjectAccessReview, and its forms for oneself and for one
-namespace."""
+"""Validates SubjectAccessReview and its Self and Local variants."""
 
 from __future__ import annotations
 
@@ -10,7 +9,7 @@ _ATTRIBUTES = "spec.resourceAttributes"
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """What is asked, and of whom; the rest of the object stays empty."""
+    """Validate the attributes and the subject. The metadata must be empty."""
     spec, kind = spec_of(obj), obj.get("kind")
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is not None and path is not None:

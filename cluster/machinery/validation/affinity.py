@@ -1,4 +1,4 @@
-"""Where pods want to be: node affinity, and affinity to other pods."""
+"""Validates node affinity, pod affinity and pod anti-affinity."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def _weight(entry: Object, path: str, errors: ErrorList) -> None:
 
 
 def node_selector(selector: Object, path: str, errors: ErrorList) -> None:
-    """Terms, one of which a node must match; of pods and of volumes."""
+    """Validate the node selector of a pod or a volume."""
     terms = selector.get("nodeSelectorTerms") or ()
     if not terms:
         errors.required(f"{path}.nodeSelectorTerms", "must have at least one node selector term")
@@ -44,7 +44,7 @@ def node_selector(selector: Object, path: str, errors: ErrorList) -> None:
 
 
 def _node_term(term: Object, path: str, errors: ErrorList, *, strict: bool) -> None:
-    """Unless it is `strict`, values may be what no label can have."""
+    """Validate a term. Unless `strict` is set, values need not be valid label values."""
     for at, entry in enumerate(term.get("matchExpressions") or ()):
         _node_expression(entry, f"{path}.matchExpressions[{at}]", errors, strict)
     for at, entry in enumerate(term.get("matchFields") or ()):
@@ -105,7 +105,7 @@ def _pod_term(term: Object, path: str, errors: ErrorList) -> None:
 
 
 def label_keys(term: Object, path: str, errors: ErrorList) -> None:
-    """`matchLabelKeys` and `mismatchLabelKeys`: labels whose values are the pod's own."""
+    """Validate `matchLabelKeys` and `mismatchLabelKeys`."""
     match, mismatch = term.get("matchLabelKeys") or (), term.get("mismatchLabelKeys") or ()
     if not match and not mismatch:
         return
@@ -125,8 +125,10 @@ def label_keys(term: Object, path: str, errors: ErrorList) -> None:
 
 
 def _selected_twice(match: Sequence[str], selector: Object, path: str, errors: ErrorList) -> None:
-    """Each of the keys became an expression of its own when the pod was made: another one means
-    that the selector had the key before.
+    """Reject keys that were already in the selector.
+
+    Each key was added as an expression when the pod was created, so a second occurrence is a
+    duplicate.
     """
     seen = set(selector.get("matchLabels") or ())
     places = {key: at for at, key in enumerate(match)}

@@ -1,4 +1,4 @@
-"""Profiles of seccomp and AppArmor in annotations, from before pods had fields for them."""
+"""Validates the legacy annotations for seccomp and AppArmor profiles."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _SECCOMP_DEFAULTS = (_DEFAULT, "docker/default")
 
 
 def validate(annotations: Object, spec: Object, path: str, errors: ErrorList) -> None:
-    """Each by itself."""
+    """Validate each profile annotation."""
     for name, profile in annotations.items():
         if name == SECCOMP or name.startswith(CONTAINER_SECCOMP):
             _seccomp(profile, f"{path}.{name}", errors)
@@ -34,7 +34,7 @@ def _seccomp(profile: str, path: str, errors: ErrorList) -> None:
 
 
 def match(pod: Object, path: str, errors: ErrorList) -> None:
-    """Who gives a profile both ways gives the same; `path` is that of the spec."""
+    """Require annotations and fields to name the same profile. `path` is that of the spec."""
     annotations = (pod.get("metadata") or {}).get("annotations")
     if not annotations or not any("security." in name for name in annotations):
         return
@@ -72,7 +72,7 @@ def _same(annotated: str | None, profile: Object | None, kind: str, path: str,
 
 
 def app_armor(annotated: str) -> Object | None:
-    """The field that says the same; None: the annotation says nothing that a field could."""
+    """Return the field that is equivalent to an annotation, or None if there is none."""
     if annotated == _UNCONFINED:
         return {"type": "Unconfined"}
     if annotated == _DEFAULT:

@@ -1,4 +1,4 @@
-"""What may change of a claim: it is bound once, and grows; its class may be filled in."""
+"""Validates updates of a PersistentVolumeClaim: binding, expansion and setting its class."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.machinery.validation import claims, formats
 from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
 
 CLASS = "volume.beta.kubernetes.io/storage-class"
-"""The annotation that was there before the field."""
+"""The legacy form of `storageClassName`."""
 _SPEC_WRONG = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for "
     "bound claims"
@@ -15,7 +15,7 @@ _SPEC_WRONG = (
 
 
 def validate(new: Object, old: Object, errors: ErrorList) -> None:
-    """What a claim says, in place of what it said."""
+    """Validate the changes to a claim's spec."""
     after, before = spec_of(new), spec_of(old)
     _annotation(new, old, errors)
     if _fixed(new, old) != _given(before):
@@ -37,7 +37,7 @@ def _class_annotation(obj: Object) -> str | None:
 
 
 def _annotation(new: Object, old: Object, errors: ErrorList) -> None:
-    """It stays, unless the field has taken its place."""
+    """Forbid changes to the class annotation, except for moving it to the field."""
     now, was = _class_annotation(new), _class_annotation(old)
     moved = now is None and was is not None and spec_of(new).get("storageClassName") == was
     if (now or "") != (was or "") and not (moved and spec_of(old).get("storageClassName") is None):
@@ -61,7 +61,7 @@ def _fixed(new: Object, old: Object) -> Object:
 
 
 def _with_storage(after: Object | None, before: Object | None) -> Object | None:
-    """The new amounts, with as much storage as before."""
+    """Return the new resources with the old storage request."""
     asked, had = (after or {}).get("requests"), (before or {}).get("requests") or {}
     if after is None or not asked or "storage" not in had:
         return after
@@ -69,7 +69,7 @@ def _with_storage(after: Object | None, before: Object | None) -> Object | None:
 
 
 def _no_shrinking(after: Object, before: Object, status: Object, errors: ErrorList) -> None:
-    """Unless the volume has not grown yet: then a claim may take back a part of its wish."""
+    """Forbid shrinking, except for reducing an expansion that has not happened yet."""
     asked, had = (
         quantity.parse(((spec.get("resources") or {}).get("requests") or {}).get("storage", 0))
         for spec in (after, before)
@@ -87,7 +87,7 @@ _RESIZING = ("ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeRe
 
 
 def validate_status(status: Object, errors: ErrorList) -> None:
-    """Amounts that there are, and how far their growth is."""
+    """Validate the capacities and the resize states."""
     for name, amount in (status.get("capacity") or {}).items():
         claims.valid_amount(amount, f"status.capacity[{name}]", errors)
     for name, state in (status.get("allocatedResourceStatuses") or {}).items():
@@ -102,7 +102,7 @@ def validate_status(status: Object, errors: ErrorList) -> None:
 
 
 def _resource(name: str, path: str, errors: ErrorList) -> bool:
-    """Of Kubernetes' own resources, volumes have storage alone."""
+    """Validate a resource name. `storage` is the only standard one for volumes."""
     wrong = formats.qualified_name(name)
     errors.all_invalid(path, name, wrong)
     foreign = name != "storage" and ("/" not in name or "kubernetes.io/" in name)

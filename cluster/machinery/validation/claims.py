@@ -1,4 +1,4 @@
-"""What claims ask for: those that exist, and those that are made from a template for a pod."""
+"""Validates the specs of PersistentVolumeClaims and their templates."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ POSITIVE = "must be greater than zero"
 
 
 def access_modes(modes: list[str], path: str, errors: ErrorList) -> None:
-    """Known ones, and a volume for one pod is for no one else."""
+    """Require known access modes. ReadWriteOncePod cannot be combined with others."""
     for mode in modes:
         if mode not in _MODES:
             errors.not_supported(path, mode, _MODES)
@@ -21,31 +21,31 @@ def access_modes(modes: list[str], path: str, errors: ErrorList) -> None:
 
 
 def positive(amount: str, path: str, errors: ErrorList) -> None:
-    """An amount of storage."""
+    """Require a positive amount of storage."""
     if quantity.parse(amount) <= 0:
         errors.invalid(path, quantity.canonical(amount), POSITIVE)
 
 
 def valid_amount(amount: str, path: str, errors: ErrorList) -> None:
-    """No amount is negative; one that is shows as a plain number."""
+    """Reject a negative amount. The message shows it as a plain number."""
     if quantity.parse(amount) < 0:
         errors.invalid(path, quantity.value(amount), "must be a valid resource quantity")
 
 
 def volume_mode(mode: str | None, path: str, errors: ErrorList) -> None:
-    """With files, or a bare disk."""
+    """Require Filesystem or Block."""
     if mode is not None and mode not in _VOLUME_MODES:
         errors.not_supported(path, mode, _VOLUME_MODES)
 
 
 def class_name(name: str | None, path: str, errors: ErrorList) -> None:
-    """Of storage or of attributes; none is fine."""
+    """Validate the optional name of a storage class or an attributes class."""
     if name:
         errors.all_invalid(path, name, formats.subdomain(name))
 
 
 def validate_spec(spec: Object, path: str, errors: ErrorList) -> None:
-    """Modes, an amount of storage, and where the first data comes from."""
+    """Validate the access modes, the storage request and the data source."""
     if not spec.get("accessModes"):
         errors.required(f"{path}.accessModes", "at least 1 access mode is required")
     if spec.get("selector"):
@@ -100,13 +100,13 @@ def _data_source(source: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_template(template: Object, path: str, errors: ErrorList) -> None:
-    """Of a claim that a pod brings with it: of its metadata, only labels and annotations count."""
+    """Validate the claim template of an ephemeral volume."""
     template_metadata(template.get("metadata") or {}, f"{path}.metadata", errors)
     validate_spec(template.get("spec") or {}, f"{path}.spec", errors)
 
 
 def template_metadata(meta: Object, path: str, errors: ErrorList) -> None:
-    """Of any template whose objects get names of their own."""
+    """Allow only labels and annotations in a template's metadata."""
     if meta.get("annotations"):
         metadata.annotation_map(meta["annotations"], f"{path}.annotations", errors)
     if meta.get("labels"):

@@ -1,4 +1,4 @@
-"""What classes of storage and of attributes say to a driver."""
+"""Validates the driver and parameters of StorageClasses and VolumeAttributesClasses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _MAX_BYTES = 256 * 1024
 
 
 def driver(name: str | None, path: str, errors: ErrorList) -> None:
-    """A qualified name in either case."""
+    """Require a qualified name, ignoring case."""
     if not name:
         errors.required(path)
     else:
@@ -19,7 +19,7 @@ def driver(name: str | None, path: str, errors: ErrorList) -> None:
 
 
 def parameters(found: Object, path: str, errors: ErrorList) -> None:
-    """Not too many, not too long, and all with a name."""
+    """Limit the number and size of the parameters, and reject an empty key."""
     if len(found) > _MOST:
         errors.too_long(path, _MOST)
         return

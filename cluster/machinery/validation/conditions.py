@@ -20,7 +20,7 @@ _is_reason = re.compile(_REASON).fullmatch
 
 
 def validate(conditions: list[Object], path: str, errors: ErrorList) -> None:
-    """One of each type."""
+    """Validate the conditions. Their types must be unique."""
     seen: set[str] = set()
     for at, condition in enumerate(conditions):
         type_, own = condition.get("type") or "", f"{path}[{at}]"

@@ -1,4 +1,4 @@
-"""When a single container is started again: policies and rules of its own."""
+"""Validates the restart policies and rules of individual containers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_CODES = 255
 
 
 def validate(container: Object, path: str, errors: ErrorList) -> None:
-    """A policy of the container's own, and rules by exit code that go before it."""
+    """Validate a container's policy and its exit code rules, which take precedence."""
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules") or ()
     if policy is None and rules:
         _needs_policy(path, errors)
@@ -26,7 +26,7 @@ def validate(container: Object, path: str, errors: ErrorList) -> None:
 
 
 def of_init(container: Object, path: str, errors: ErrorList) -> None:
-    """Of an init container, whose rules count only with a policy."""
+    """Validate an init container, whose rules also require a policy."""
     if container.get("restartPolicy") is not None:
         validate(container, path, errors)
     elif container.get("restartPolicyRules"):
@@ -53,7 +53,7 @@ def _rule(rule: Object, path: str, errors: ErrorList) -> None:
 
 
 def on_resize(policies: list[Object], of_pod: str, path: str, errors: ErrorList) -> None:
-    """Whether new amounts take a restart, which pods that never restart cannot have."""
+    """Validate resize policies. A pod that never restarts cannot require a restart."""
     seen: set[str] = set()
     for at, policy in enumerate(policies):
         resource, restart = policy.get("resourceName") or "", policy.get("restartPolicy") or ""
@@ -68,7 +68,7 @@ def on_resize(policies: list[Object], of_pod: str, path: str, errors: ErrorList)
 
 
 def never_on_resize(policies: list[Object], path: str, errors: ErrorList) -> None:
-    """Nothing starts an init container that has ended again."""
+    """Forbid RestartContainer for init containers that are not sidecars."""
     for at, policy in enumerate(policies):
         if policy.get("restartPolicy") == "RestartContainer":
             detail = "must not be set to 'RestartContainer' for non-sidecar initContainers"
@@ -77,8 +77,9 @@ def never_on_resize(policies: list[Object], path: str, errors: ErrorList) -> Non
 
 
 def starts_again(container: Object, of_pod: str, exit_code: int) -> bool:
-    """Whether a container that ended with this code may run again: its rules say it first, then
-    its policy, then that of the pod.
+    """Return whether a container that exited with this code may restart.
+
+    Its rules decide first, then its policy, then the pod's policy.
     """
     policy = container.get("restartPolicy")
     if policy is None:
@@ -95,7 +96,7 @@ def _matches(rule: Object, exit_code: int) -> bool:
 
 
 def all_start_again(spec: Object) -> bool:
-    """Whether the end of one container can start all of the pod again."""
+    """Return whether a container's exit can restart all containers of the pod."""
     return any(
         rule.get("action") == "RestartAllContainers"
         for part in ("initContainers", "containers")

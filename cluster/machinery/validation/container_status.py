@@ -1,4 +1,4 @@
-"""What a pod's status says of its containers: their users, and the health of their devices."""
+"""Validates the users and the device health in container statuses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ MAX_MESSAGE = 1024
 
 
 def validate(status: Object, spec: Object, errors: ErrorList) -> None:
-    """Of all kinds."""
+    """Validate the statuses of all three kinds of containers."""
     windows = (spec.get("os") or {}).get("name") == "windows"
     for kind in ("containers", "initContainers", "ephemeralContainers"):
         name = f"{kind[:-1]}Statuses"

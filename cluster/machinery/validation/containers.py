@@ -1,4 +1,4 @@
-"""Containers of pods."""
+"""Validates the containers of a pod."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ _ONLY_SIDECARS = ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe"
 
 
 class Around(NamedTuple):
-    """What a container's rules ask of its pod."""
+    """The properties of a pod that the validation of its containers needs."""
 
     volumes: list[Object]
     mountable: set[str]
-    """The names of those that are valid."""
+    """The names of the valid volumes."""
     claims: set[str]
-    """The names under which the pod has resource claims."""
+    """The names of the pod's resource claims."""
     restart_policy: str
     grace_s: int | None
     host_users: bool
 
 
 def around(spec: Object, mountable: set[str]) -> Around:
-    """Of the pod with this spec."""
+    """Collect these properties from a pod spec."""
     return Around(
         volumes=spec.get("volumes") or [],
         mountable=mountable,
@@ -47,7 +47,7 @@ def around(spec: Object, mountable: set[str]) -> Around:
 
 
 def validate_all(spec: Object, pod: Around, path: str, errors: ErrorList) -> None:
-    """Containers and init containers: no two of them have the same name."""
+    """Validate containers and init containers. Their names must be unique."""
     containers = spec.get("containers") or []
     if not containers:
         errors.required(f"{path}.containers")
@@ -76,7 +76,7 @@ def _unique(container: Object, path: str, seen: set[str], errors: ErrorList) -> 
 
 
 def _init(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
-    """Those that run on beside the pod's containers are probed; the others end."""
+    """Validate an init container. Only sidecars can have probes and hooks."""
     container_restarts.of_init(container, path, errors)
     if container.get("restartPolicy") == "Always":
         probes.validate_all(container, pod.grace_s, path, errors)
@@ -90,7 +90,7 @@ def _init(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
 
 
 def validate_one(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
-    """What all kinds of containers have in common."""
+    """Validate the fields that all kinds of containers share."""
     name = container.get("name")
     if not name:
         errors.required(f"{path}.name")
@@ -124,7 +124,7 @@ def _parts(container: Object, pod: Around, path: str, errors: ErrorList) -> None
 
 
 def no_padded_image(container: Object, path: str, errors: ErrorList) -> None:
-    """Templates may have one: some tools put a blank there for whoever makes pods from it."""
+    """Reject whitespace around an image. Templates may have it, as a placeholder for tools."""
     image = container.get("image") or ""
     if image.strip() != image:
         errors.invalid(f"{path}.image", image, "must not have leading or trailing whitespace")
@@ -155,7 +155,7 @@ def _port_name(name: str, names: set[str], path: str, errors: ErrorList) -> None
 
 
 def _host_ports(containers: list[Object], path: str, errors: ErrorList) -> None:
-    """No two containers that run together take the same port of the host."""
+    """Reject a host port that two concurrent containers use."""
     taken: set[str] = set()
     for at, container in enumerate(containers):
         for index, port in enumerate(container.get("ports") or ()):

@@ -1,4 +1,4 @@
-"""The status of a claim: which devices it has, who uses them, and what their drivers say."""
+"""Validates a ResourceClaim's status: allocation, consumers and device statuses."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from cluster.machinery.validation.volume_sources import driver_name
 
 _MAX_USERS = 256
 _MAX_CONFIGS = 2 * devices.MAX_CONFIGS
-"""Those of the class and of the claim."""
+"""Configurations come from both the class and the claim."""
 
 
 def validate(new: Object, old: Object, errors: ErrorList) -> None:
-    """The new status of a claim: devices are given to it or taken away, and never exchanged."""
+    """Validate a status update. An allocation can be set or removed, but not changed."""
     status, before = new.get("status") or {}, old.get("status") or {}
     allocation = status.get("allocation")
     _users(new, before.get("reservedFor") or [], errors)

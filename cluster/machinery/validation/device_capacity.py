@@ -1,4 +1,4 @@
-"""Capacities of devices, of which several claims may have a part each."""
+"""Validates device capacities, which several claims can share."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MAX_OPTIONS = 10
 
 
 def validate(device: Object, path: str, errors: ErrorList) -> None:
-    """Only what can be shared has a policy for requests."""
+    """Allow a request policy only on devices that allow multiple allocations."""
     shared = bool(device.get("allowMultipleAllocations"))
     for name, capacity in (device.get("capacity") or {}).items():
         devices.qualified(name, path, errors)
@@ -23,7 +23,7 @@ def validate(device: Object, path: str, errors: ErrorList) -> None:
 
 
 def _policy(policy: Object, capacity: str, path: str, errors: ErrorList) -> None:
-    """What a claim may ask for, and what it gets if it does not say."""
+    """Validate the allowed request values and the default."""
     given = [name for name in ("validValues", "validRange") if policy.get(name)]
     if policy.get("validRange") is not None and "validRange" not in given:
         given.append("validRange")
@@ -85,14 +85,14 @@ def _ordered(
     errors: ErrorList,
     said: str | None = None,
 ) -> None:
-    """An error about `shown` if `less` is more; its text ends with `said`, or else `more`."""
+    """Report `shown` as invalid if `less` > `more`. The message ends with `said` or `more`."""
     if quantity.parse(less) > quantity.parse(more):
         end = quantity.canonical(more if said is None else said)
         errors.invalid(path, quantity.canonical(shown), f"{text}: {end}")
 
 
 def _steps(amounts: list[str], least: str, step: str, path: str, errors: ErrorList) -> None:
-    """Whole units count; a step of nothing leads nowhere."""
+    """Require each amount to be `least` plus a multiple of `step`, in whole units."""
     for amount in amounts:
         way, each = quantity.value(amount) - quantity.value(least), quantity.value(step)
         if way % each if each else way:

@@ -1,4 +1,4 @@
-"""What a claim asks for: devices of a class, what they have in common, and their configuration."""
+"""Validates a claim's device requests, constraints and configurations."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ _MAX_CONSTRAINTS = 32
 # --- names, which other parts of a claim refer to ---
 
 Names = Mapping[str, frozenset[str]]
-"""Of requests, each with the names of its choices."""
+"""Maps each request's name to the names of its subrequests."""
 
 
 def names(found: Object) -> Names:
-    """Of the requests of `spec.devices`."""
+    """Return the names of the requests in `spec.devices`."""
     return {
         name_of(request): frozenset(map(name_of, request.get("firstAvailable") or ()))
         for request in found.get("requests") or ()
@@ -27,13 +27,13 @@ def names(found: Object) -> Names:
 
 
 def references(found: list[str] | None, known: Names, path: str, errors: ErrorList) -> None:
-    """To requests, each once."""
+    """Validate a list of unique references to requests."""
     for own, name in distinct(found, MAX_REQUESTS, path, errors):
         reference(name, known, own, errors)
 
 
 def reference(name: str, known: Names, path: str, errors: ErrorList) -> None:
-    """To a request, or to one of its choices behind a slash."""
+    """Validate a reference of the form `request` or `request/subrequest`."""
     parts = name.split("/")
     if len(parts) <= 2:
         for part in parts:

@@ -1,4 +1,4 @@
-"""What a driver says of the devices that it has."""
+"""Validates the spec of a ResourceSlice."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from cluster.machinery.validation.volume_sources import driver_name
 
 MAX_DEVICES = 128
 MAX_SPECIAL_DEVICES = 64
-"""If any of them has taints or consumes counters."""
+"""The device limit if any device has taints or consumes counters."""
 _PLACES = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 
 
 def validate(spec: Object, path: str, errors: ErrorList) -> None:
-    """Whose devices they are, where they are, and what they are."""
+    """Validate the driver, the pool, the node selection and the devices."""
     driver_name(spec.get("driver") or "", f"{path}.driver", errors)
     _pool(spec.get("pool") or {}, f"{path}.pool", errors)
     _place(spec, path, errors)
@@ -47,7 +47,7 @@ def _pool(pool: Object, path: str, errors: ErrorList) -> None:
 
 
 def _place(spec: Object, path: str, errors: ErrorList) -> None:
-    """On one node, on some, on all, or each somewhere else."""
+    """Require exactly one of: a node name, a node selector, all nodes, or per-device selection."""
     given = _given(spec, _PLACES, path, "must be either unset or set to a non-empty string", errors)
     text = f"exactly one of {', '.join(f'`{name}`' for name in _PLACES)} is required"
     if not given:
@@ -63,7 +63,7 @@ def _place(spec: Object, path: str, errors: ErrorList) -> None:
 def _given(
     holder: Object, places: tuple[str, ...], path: str, no_name: str, errors: ErrorList
 ) -> list[str]:
-    """The fields that name nodes, whose values are checked."""
+    """Validate the node selection fields, and return those that are set."""
     for name in places:
         value = holder.get(name)
         if name == "nodeName" and value == "":
@@ -133,7 +133,7 @@ _KEY = 96
 
 
 def _short(key: str) -> str:
-    """A key in a path: the middle of a long one is left out."""
+    """Shorten a long key for an error path by removing its middle."""
     return key if len(key) <= _KEY else f"{key[:47]}...{key[-46:]}"
 
 
@@ -171,7 +171,7 @@ def _set_of(consumed: Object) -> str:
 
 
 def _counters(found: Object, field: str, path: str, errors: ErrorList) -> None:
-    """A set of them, or what a device takes from one; `field` has the name of the set."""
+    """Validate a counter set or a device's consumption. `field` holds the name of the set."""
     name, counters = found.get(field) or "", found.get("counters") or {}
     if not name:
         errors.required(f"{path}.{field}")

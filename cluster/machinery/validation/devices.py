@@ -1,4 +1,4 @@
-"""What requests for devices, classes of them and drivers' lists of them have in common."""
+"""Validation shared by ResourceClaims, DeviceClasses and ResourceSlices."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _UUID = re.compile("[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}")
 
 
 def pool_name(name: str, path: str, errors: ErrorList) -> None:
-    """Subdomains with slashes between them."""
+    """Require DNS subdomains separated by slashes."""
     if not name:
         errors.required(path)
         return
@@ -46,7 +46,7 @@ def pool_name(name: str, path: str, errors: ErrorList) -> None:
 
 
 def qualified(name: str, path: str, errors: ErrorList) -> None:
-    """Of an attribute or a capacity; without a domain it is of the driver's."""
+    """Validate an attribute or capacity name. The domain defaults to the driver's."""
     parts = name.split("/")
     if len(parts) > 2:
         return
@@ -68,7 +68,7 @@ def _identifier(name: str, path: str, errors: ErrorList) -> None:
 
 
 def share_id(uid: str | None, path: str, errors: ErrorList) -> None:
-    """Of a part of a device."""
+    """Validate the ID of a share of a device."""
     if uid is None or _UUID.fullmatch(uid):
         return
     if _UUID.fullmatch(uid.lower()):
@@ -83,7 +83,7 @@ def share_id(uid: str | None, path: str, errors: ErrorList) -> None:
 
 
 def selectors(found: list[Object] | None, path: str, errors: ErrorList) -> None:
-    """Expressions that say which devices are meant."""
+    """Validate CEL device selectors."""
     for own, selector in within(found, MAX_SELECTORS, path, errors):
         if selector.get("cel") is None:
             errors.required(f"{own}.cel")
@@ -106,7 +106,7 @@ def _expression(expression: str, path: str, errors: ErrorList) -> None:
 
 
 def configuration(config: Object, path: str, errors: ErrorList) -> None:
-    """What a driver is told, which it alone understands."""
+    """Validate an opaque driver configuration."""
     opaque = config.get("opaque")
     if opaque is None:
         errors.required(f"{path}.opaque")
@@ -116,7 +116,7 @@ def configuration(config: Object, path: str, errors: ErrorList) -> None:
 
 
 def json_object(value: Any, path: str, errors: ErrorList) -> None:
-    """Of anybody's fields."""
+    """Require a JSON object of limited size."""
     if value is None:
         errors.required(path)
     elif len(orjson.dumps(value)) > _MAX_PARAMETERS:
@@ -129,7 +129,7 @@ def json_object(value: Any, path: str, errors: ErrorList) -> None:
 
 
 def taint(found: Object, path: str, errors: ErrorList) -> None:
-    """Of a device."""
+    """Validate a device taint."""
     key, value = found.get("key") or "", found.get("value") or ""
     errors.all_invalid(f"{path}.key", key, formats.qualified_name(key))
     errors.all_invalid(f"{path}.value", value, formats.label_value(value))
@@ -137,7 +137,7 @@ def taint(found: Object, path: str, errors: ErrorList) -> None:
 
 
 def binding_conditions(device: Object, path: str, errors: ErrorList) -> None:
-    """What has to be so, or must not, before pods are bound: both lists or none."""
+    """Validate the binding conditions and failure conditions. Both or neither must be set."""
     good, bad = device.get("bindingConditions") or [], device.get("bindingFailureConditions") or []
     for name, found in (("bindingConditions", good), ("bindingFailureConditions", bad)):
         for own, condition in within(found, _MAX_CONDITIONS, f"{path}.{name}", errors):

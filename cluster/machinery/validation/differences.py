@@ -1,4 +1,4 @@
-"""Where two objects differ, for messages that refuse a change."""
+"""Describes the differences between two objects, for errors about immutable fields."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_CHARACTERS = 200
 
 
 def told(old: Any, new: Any, path: str) -> str:
-    """The first places, as the hunks of a diff."""
+    """Format the first differences as the hunks of a diff."""
     return "".join(
         f"@@ {place} @@\n-{_short(before)}\n+{_short(after)}\n"
         for place, before, after in islice(_places(old, new, path), MAX_SHOWN)

@@ -1,4 +1,4 @@
-"""Names that begin with a domain or are one: of controllers, webhooks and endpoints."""
+"""Validates the domain-based names of controllers, webhooks and endpoints."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.machinery.validation.field import ErrorList
 
 
 def prefixed_path(name: str, path: str, errors: ErrorList) -> None:
-    """example.com/controller"""
+    """Require a name such as `example.com/controller`."""
     domain, _, rest = name.partition("/")
     if not name:
         errors.required(path)
@@ -19,7 +19,7 @@ def prefixed_path(name: str, path: str, errors: ErrorList) -> None:
 
 
 def full_name(name: str, path: str, errors: ErrorList) -> None:
-    """webhook.example.com"""
+    """Require a name with at least three labels, such as `webhook.example.com`."""
     if not name:
         errors.required(path)
     elif wrong := formats.subdomain(name):
@@ -30,7 +30,7 @@ def full_name(name: str, path: str, errors: ErrorList) -> None:
 
 
 def host(name: str, path: str, errors: ErrorList) -> None:
-    """www.example.com."""
+    """Require a host name, which may end in a dot."""
     whole = name.removesuffix(".")
     if not name:
         errors.required(path)

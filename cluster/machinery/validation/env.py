@@ -23,7 +23,7 @@ _READABLE = (
     | VOLUME_FIELDS
     | {"spec.restartPolicy", "spec.schedulerName", "status.phase", "spec.host"}
 )
-"""Known as fields; which of them count depends on who asks."""
+"""The known field paths. Which ones are allowed depends on where they are used."""
 _SUBSCRIPT = re.compile(r"(.+?)\['(.*)'\]", re.DOTALL)
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
 
@@ -80,7 +80,7 @@ def _key_reference(reference: Object, path: str, errors: ErrorList) -> None:
 
 
 def _file_reference(reference: Object, path: str, errors: ErrorList) -> None:
-    """A variable in a file that an init container has written."""
+    """Validate a reference to a variable in a file that an init container writes."""
     for name, check in (("key", formats.env_name), ("volumeName", formats.label)):
         value = reference.get(name)
         if not value:
@@ -94,7 +94,7 @@ def _file_reference(reference: Object, path: str, errors: ErrorList) -> None:
 
 
 def _file_volume(name: str, volumes: list[Object], path: str, errors: ErrorList) -> None:
-    """Files with variables lie in an emptyDir of the pod."""
+    """Require the file's volume to be an emptyDir of the pod."""
     found = [volume for volume in volumes if (volume.get("name") or "") == name]
     if not found:
         errors.not_found(path, name)
@@ -123,7 +123,7 @@ def field_reference(
 
 
 def _unreadable(version: str, field: str, subscripted: str | None) -> str:
-    """Why pods of that version have no such field; "": they have one."""
+    """Return why a field path is unsupported, or an empty string if it is supported."""
     if version != "v1":
         return f"unsupported pod version: {version}"
     if subscripted is not None:

@@ -1,4 +1,4 @@
-"""Containers that are put into a running pod to look around."""
+"""Validates ephemeral containers, which are added to a running pod for debugging."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _REFUSED = "cannot be set for an Ephemeral Container"
 
 
 def validate(spec: Object, pod: containers.Around, path: str, errors: ErrorList) -> None:
-    """All that the pod with this spec has."""
+    """Validate all ephemeral containers of a pod spec."""
     others = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     targets = {container.get("name") or "" for container in others}
     names = set(targets)
@@ -29,7 +29,7 @@ def validate(spec: Object, pod: containers.Around, path: str, errors: ErrorList)
 
 
 def _refused(container: Object, path: str, errors: ErrorList) -> None:
-    """Nothing of the pod may come to rely on such a container."""
+    """Reject the fields that would let the pod depend on an ephemeral container."""
     found = [name for name in _LISTS if container.get(name)]
     found += [name for name in _PARTS if container.get(name) is not None]
     if any((container.get("resources") or {}).values()):

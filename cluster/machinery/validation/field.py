@@ -19,7 +19,7 @@ _UNRECORDED = Cause("FieldValueTooMany", "Too many: further errors are not liste
 
 
 def shown(value: Any) -> str:
-    """A value as it stands in a message: text in quotes, the rest as JSON."""
+    """Format a value for a message, as JSON."""
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
 
 
@@ -36,7 +36,7 @@ def containers_of(spec: Object, path: str) -> Iterator[tuple[str, Object]]:
 
 
 Check = Callable[[Object, "ErrorList"], None]
-"""Adds what is wrong with an object."""
+"""Appends the validation errors of an object."""
 
 
 class ErrorList(list[Cause]):
@@ -49,8 +49,9 @@ class ErrorList(list[Cause]):
         self.append(Cause(reason, f"{message}: {detail}" if detail else message, path))
 
     def made_worse(self, check: Check, new: Object, old: Object) -> None:
-        """What is wrong with `new` and was not with `old`. What is stored already, under older
-        rules, can go on being updated and deleted.
+        """Add the errors that `new` has and `old` did not.
+
+        Objects that were stored under older rules can therefore still be updated and deleted.
         """
         found, known = ErrorList(), ErrorList()
         check(new, found)
@@ -69,7 +70,7 @@ class ErrorList(list[Cause]):
         self._add("FieldValueInvalid", f"Invalid value: {shown(value)}", path, detail)
 
     def append_invalid(self, path: str, shown_value: str, detail: str) -> None:
-        """As `invalid`, of a value that is not shown as JSON."""
+        """Like `invalid`, for a value that is already formatted."""
         self._add("FieldValueInvalid", f"Invalid value: {shown_value}", path, detail)
 
     def wrong(self, path: str, detail: str) -> None:
@@ -77,17 +78,17 @@ class ErrorList(list[Cause]):
         self._add("FieldValueInvalid", "Invalid value", path, detail)
 
     def type_invalid(self, path: str, value: Any, detail: str) -> None:
-        """The value has another JSON type than its schema says."""
+        """The value's JSON type does not match its schema."""
         self._add("FieldValueTypeInvalid", f"Invalid value: {shown(value)}", path, detail)
 
     def not_supported(self, path: str, value: Any, supported: Iterable[str]) -> None:
-        """The value is none of an enumeration."""
+        """The value is not in an enumeration."""
         listed = ", ".join(f'"{item}"' for item in supported)
         message = f"Unsupported value: {shown(value)}"
         self._add("FieldValueNotSupported", message, path, f"supported values: {listed}")
 
     def duplicate(self, path: str, value: Any, detail: str = "") -> None:
-        """The value stands elsewhere already."""
+        """The value is a duplicate."""
         self._add("FieldValueDuplicate", f"Duplicate value: {shown(value)}", path, detail)
 
     def forbidden(self, path: str, detail: str) -> None:
@@ -95,7 +96,7 @@ class ErrorList(list[Cause]):
         self._add("FieldValueForbidden", "Forbidden", path, detail)
 
     def not_found(self, path: str, value: Any) -> None:
-        """What the value names is not there."""
+        """The value refers to something that does not exist."""
         self._add("FieldValueNotFound", f"Not found: {shown(value)}", path)
 
     def too_long(self, path: str, most_bytes: int) -> None:
@@ -115,13 +116,13 @@ class ErrorList(list[Cause]):
             self.invalid(path, value, detail)
 
     def one_of(self, path: str, value: Any, supported: Iterable[str]) -> None:
-        """Unless the value is one of an enumeration; an empty one is required."""
+        """Require a value that is in an enumeration."""
         if not value:
             self.required(path)
         elif value not in (values := tuple(supported)):
             self.not_supported(path, value, values)
 
     def not_negative(self, path: str, value: Any) -> None:
-        """Numbers that may be absent, but not below zero."""
+        """Reject a negative value of an optional number."""
         if value is not None and value < 0:
             self.invalid(path, value, NOT_NEGATIVE)

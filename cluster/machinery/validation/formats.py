@@ -1,4 +1,4 @@
-"""Formats of names and values; each check returns what is wrong (apimachinery's validation)."""
+"""Format checks for names and values. Each returns a list of apimachinery's error messages."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ _compiled = lru_cache(maxsize=None)(re.compile)
 
 
 def too_long(most: int, unit: str = "characters") -> str:
-    """Upstream's MaxLenError: of labels it counts bytes."""
+    """Return upstream's MaxLenError. For labels, the unit is bytes."""
     return f"must be no more than {most} {unit}"
 
 
@@ -108,7 +108,7 @@ def subdomain(value: str) -> list[str]:
 
 
 def subdomain_with_underscore(value: str) -> list[str]:
-    """Domains that a resolver searches."""
+    """Check a DNS search domain, which may contain underscores."""
     return _matches(value, _SUBDOMAIN_UNDERSCORED, 253, _SUBDOMAIN_UNDERSCORED_WRONG)
 
 
@@ -119,22 +119,22 @@ def label_1035(value: str) -> list[str]:
 
 
 def wildcard(value: str) -> list[str]:
-    """Hosts of an Ingress: all below a domain."""
+    """Check a wildcard host of an Ingress."""
     return _matches(value, _WILDCARD, 253, _WILDCARD_WRONG)
 
 
 def http_header(value: str) -> list[str]:
-    """Names of headers."""
+    """Check an HTTP header name."""
     return [] if _compiled(_HTTP_HEADER).fullmatch(value) else [_HTTP_HEADER_WRONG]
 
 
 def http_path(value: str) -> list[str]:
-    """What follows the host."""
+    """Check the path of a URL."""
     return [] if _compiled(_HTTP_PATH).fullmatch(value) else [HTTP_PATH_WRONG]
 
 
 def path_segment(value: str) -> list[str]:
-    """Any name that can stand in a path: RBAC's objects."""
+    """Check that a name is a valid URL path segment, as RBAC objects need."""
     if value in (".", ".."):
         return [f"may not be '{value}'"]
     return [f"may not contain '{part}'" for part in ("/", "%") if part in value]
@@ -189,7 +189,7 @@ def env_name(value: str) -> list[str]:
 
 
 def port_number(value: int) -> list[str]:
-    """Ports."""
+    """Check a port number."""
     return [] if 1 <= value <= 65535 else [PORT_WRONG]
 
 
@@ -213,7 +213,7 @@ def port_or_name(value: int | str) -> list[str]:
 
 
 def ip_address(value: str) -> list[str]:
-    """IPv4 or IPv6, which every program reads alike."""
+    """Check for an IPv4 or IPv6 address in an unambiguous form."""
     parsed = addresses.parse(value)
     if parsed is None:
         zeros = addresses.parse(addresses.without_zeros(value))
@@ -222,7 +222,7 @@ def ip_address(value: str) -> list[str]:
 
 
 def endpoint_ip(value: str) -> list[str]:
-    """Of an address that traffic may go to. Loopback ones may here: pods and nodes have them."""
+    """Check an endpoint's address. Loopback is allowed, because pods and nodes can use it here."""
     parsed = addresses.parse(addresses.without_zeros(value))
     if parsed is None:
         return ["must be a valid IP address"]
@@ -244,7 +244,7 @@ def canonical_ip(value: str) -> list[str]:
 
 
 def cidr(value: str) -> list[str]:
-    """A network, with no bits set behind its prefix."""
+    """Check for a CIDR without host bits."""
     parsed = addresses.parse_network(value)
     if parsed is None:
         zeros = addresses.parse_network(addresses.without_zeros(value))

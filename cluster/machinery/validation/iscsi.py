@@ -1,4 +1,4 @@
-"""Disks that are reached by iSCSI."""
+"""Validates iSCSI volumes."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ _SESSION_WRONG = (
 
 
 def validate(source: Object, path: str, errors: ErrorList) -> None:
-    """Of a pod's volume."""
+    """Validate the source of a pod's volume."""
     _validate(source, path, f"{_FORM_WRONG} starting with iqn, eui, or naa", errors)
 
 
 def validate_persistent(source: Object, path: str, errors: ErrorList) -> None:
-    """Of a persistent volume."""
+    """Validate the source of a PersistentVolume."""
     _validate(source, path, _FORM_WRONG, errors)
     secret_needs("name")(source, path, errors)
 
@@ -59,7 +59,7 @@ def _name(value: str, path: str, unknown: str, errors: ErrorList) -> None:
 
 
 def session(source: Object | None, volume: str, path: str, value: str, errors: ErrorList) -> None:
-    """The kernel names the session of an initiator of its own after volume and portal."""
+    """With a custom initiator, limit the length of the session name, `VOLUME:PORTAL`."""
     if source is None or source.get("initiatorName") is None:
         return
     if len(f"{volume}:{source.get('targetPortal') or ''}") > _MAX_SESSION:

@@ -1,4 +1,4 @@
-"""Lists with a limit, and without duplicates: more than the limit is not looked at any further."""
+"""Validates the length and uniqueness of lists. The items of an oversized list are skipped."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def distinct(
     key: Callable[[Item], Hashable] = lambda item: str(item),
     shown: Callable[[Item], Any] | None = None,
 ) -> Iterator[tuple[str, Item]]:
-    """As `within`, with an error for each item whose `key` has been there before."""
+    """Like `within`, and report each item whose `key` is a duplicate."""
     seen: set[Hashable] = set()
     for own, item in within(found, most, path, errors):
         yield own, item

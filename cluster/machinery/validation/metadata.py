@@ -1,4 +1,4 @@
-"""Object metadata: names by kind, labels, annotations, finalizers, owners, and what stays."""
+"""Validates object metadata: names, labels, annotations, finalizers, owners and updates."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _names(meta: Object, kind: str, errors: ErrorList) -> None:
     check = _NAME_FORMATS.get(kind, formats.subdomain)
     generated = meta.get("generateName")
     if generated:
-        # The suffix is to come: a trailing hyphen is fine, and not counted.
+        # A suffix will be appended, so a trailing hyphen is allowed and not counted.
         hyphen = len(generated) > 1 and generated.endswith("-")
         masked = generated[:-2] + "a" if hyphen else generated
         errors.all_invalid("metadata.generateName", generated, check(masked))
@@ -97,14 +97,14 @@ def _namespace(obj: Object, meta: Object, errors: ErrorList) -> None:
 
 
 def labels(found: Object, path: str, errors: ErrorList) -> None:
-    """Keys are qualified names; values are short."""
+    """Validate label keys and values."""
     for key, value in found.items():
         errors.all_invalid(path, key, formats.qualified_name(key))
         errors.all_invalid(path, value, formats.label_value(value or ""))
 
 
 def annotation_map(found: Object, path: str, errors: ErrorList) -> None:
-    """Keys are qualified names in either case; all together are limited."""
+    """Validate annotation keys, ignoring case, and the total size."""
     size = 0
     for key, value in found.items():
         errors.all_invalid(path, key, formats.qualified_name(key.lower()))
@@ -127,7 +127,7 @@ def _owners(owners: list[Object], errors: ErrorList) -> None:
 
 
 def _owner(owner: Object, path: str, errors: ErrorList) -> None:
-    """Upstream's path does not say which it is."""
+    """Validate an owner reference. Like upstream's, the error path has no index."""
     version = owner.get("apiVersion") or ""
     if not version.rpartition("/")[2]:
         errors.invalid(f"{path}.apiVersion", version, "version must not be empty")
@@ -152,14 +152,14 @@ def _finalizers(obj: Object, finalizers: list[str], errors: ErrorList) -> None:
 
 
 def standard_finalizer(name: str, path: str, errors: ErrorList) -> None:
-    """Bare names are those of Kubernetes alone."""
+    """Reject finalizer names without a domain, except for the standard ones."""
     if "/" not in name and name not in STANDARD_FINALIZERS:
         detail = "name is neither a standard finalizer name nor is it fully qualified"
         errors.invalid(path, name, detail)
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """What identifies an object never changes, and a dying one gets no new finalizers."""
+    """Forbid changes to an object's identity, and new finalizers during deletion."""
     after, before = new.get("metadata") or {}, old.get("metadata") or {}
     names = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp",
              "deletionGracePeriodSeconds")  # fmt: skip
@@ -178,7 +178,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def immutable(new: Object, old: Object, path: str, errors: ErrorList) -> None:
-    """One cause if the value at a dotted path below the object has changed."""
+    """Report an error if the value at a dotted path has changed."""
     after: Any = new
     before: Any = old
     for step in path.split("."):

@@ -1,4 +1,4 @@
-"""What nodes say of themselves: taints, amounts, addresses for pods, and old annotations."""
+"""Validates a node's taints, resources, pod CIDRs and legacy annotations."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 
 def validate_taints(taints: list[Object], path: str, errors: ErrorList) -> None:
-    """Keys, values, effects, and none twice."""
+    """Validate the keys, values and effects, and reject duplicates."""
     seen: set[tuple[str, str]] = set()
     for at, taint in enumerate(taints):
         own, key, effect = f"{path}[{at}]", taint.get("key") or "", taint.get("effect") or ""
@@ -36,7 +36,7 @@ _AVOIDED = "scheduler.alpha.kubernetes.io/preferAvoidPods"
 
 
 def validate_annotations(annotations: Object, errors: ErrorList) -> None:
-    """They have no effect any more, but their form still counts."""
+    """Validate the legacy annotations, although they no longer have an effect."""
     path = "metadata.annotations"
     if annotations.get(_TAINTS):
         taints = _listed(annotations[_TAINTS])
@@ -62,7 +62,7 @@ def _listed(text: str) -> list[Object] | None:
 
 
 def _below(value: Any, *names: str) -> Any:
-    """What stands there in JSON that may be of any form."""
+    """Return the value at a path in arbitrary JSON, or None."""
     for name in names:
         value = value.get(name) if isinstance(value, dict) else None
     return value
@@ -87,7 +87,7 @@ def _avoided_pods(text: str, path: str, errors: ErrorList) -> None:
 
 
 def validate_networks(networks: list[str], errors: ErrorList) -> None:
-    """One of each family at most."""
+    """Allow at most one pod CIDR per IP family."""
     for at, value in enumerate(networks):
         errors.all_invalid(f"spec.podCIDRs[{at}]", value, formats.cidr(value))
     if len(networks) > 1 and (len(networks) > 2 or len({":" in value for value in networks}) < 2):
@@ -110,7 +110,7 @@ _MAX_FEATURE = 253
 
 
 def validate_status(status: Object, errors: ErrorList) -> None:
-    """Amounts and features."""
+    """Validate the resource amounts and the declared features."""
     for part in ("capacity", "allocatable"):
         for name, amount in (status.get(part) or {}).items():
             _amount(name, amount, f"status.{part}.{name}", errors)
@@ -119,7 +119,7 @@ def validate_status(status: Object, errors: ErrorList) -> None:
 
 
 def validate_swap(status: Object, errors: ErrorList) -> None:
-    """Of a new node only: later, kubelets may say that they have none."""
+    """Require a positive swap capacity on a new node. Later updates may report zero."""
     swap = ((status.get("nodeInfo") or {}).get("swap") or {}).get("capacity")
     if swap is not None and swap <= 0:
         errors.invalid("metadata.nodeSwapStatus.capacity", swap, "must be greater than zero")
@@ -134,7 +134,7 @@ def _amount(name: str, amount: str, path: str, errors: ErrorList) -> None:
 
 
 def _features(features: list[str], path: str, errors: ErrorList) -> None:
-    """Each once, in the order of the alphabet."""
+    """Require unique feature names in alphabetical order."""
     for at, name in enumerate(features):
         wrong = "" if _FEATURE.fullmatch(name) else _FEATURE_WRONG
         if len(name) > _MAX_FEATURE:
@@ -148,7 +148,7 @@ def _features(features: list[str], path: str, errors: ErrorList) -> None:
 
 
 def validate_addresses(addresses: list[Object], errors: ErrorList) -> None:
-    """None twice."""
+    """Reject duplicate addresses."""
     for at, address in enumerate(addresses):
         if address in addresses[:at]:
             errors.duplicate(f"status.addresses[{at}]", address)

@@ -1,4 +1,4 @@
-"""What pods for one operating system cannot have (`os`)."""
+"""Rejects the pod fields that do not apply to the operating system in `spec.os`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _OF_CONTAINERS = (*_OF_BOTH, "capabilities", "readOnlyRootFilesystem", "privileg
 
 
 def validate(spec: Object, path: str, errors: ErrorList) -> None:
-    """Of a spec that names its system."""
+    """Validate a spec that sets `os`."""
     name = spec["os"].get("name") or ""
     if not name:
         errors.required(f"{path}.os.name")
@@ -45,7 +45,7 @@ def _refuse(
     path: str,
     errors: ErrorList,
 ) -> None:
-    """These parts of security contexts."""
+    """Forbid these fields in the security contexts of the pod and its containers."""
     _refuse_parts(spec, of_pod, detail, path, errors)
     for own, container in containers_of(spec, path):
         _refuse_parts(container, of_containers, detail, own, errors)

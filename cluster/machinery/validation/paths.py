@@ -1,4 +1,4 @@
-"""Paths that stay where they belong: inside a volume, or below a folder."""
+"""Validates paths that must not escape a volume or a directory."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ from cluster.machinery.validation.field import ErrorList
 
 
 def no_steps_back(value: str, path: str, errors: ErrorList) -> None:
-    """No element of it is `..`."""
+    """Reject `..` elements."""
     if ".." in value.split("/"):
         errors.invalid(path, value, "must not contain '..'")
 
 
 def below(value: str, path: str, errors: ErrorList) -> None:
-    """A path below a folder, without steps back."""
+    """Require a relative path without `..` elements."""
     if value.startswith("/"):
         errors.invalid(path, value, "must be a relative path")
     no_steps_back(value, path, errors)
 
 
 def relative_path(value: str, path: str, errors: ErrorList) -> None:
-    """A file in a volume, whose names with `..` in front are the kubelet's own."""
+    """Like `below`. Names that start with `..` are also reserved for the kubelet."""
     below(value, path, errors)
     if value.startswith("..") and not value.startswith("../"):
         errors.invalid(path, value, "must not start with '..'")

@@ -1,4 +1,4 @@
-"""What a persistent volume is: the spec of one, and one that an attachment brings with it."""
+"""Validates the spec of a PersistentVolume, or the inline one of a VolumeAttachment."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ _ORDER = (
     "quobyte", "cephfs", "iscsi", "cinder", "fc", "flexVolume", "azureFile", "vsphereVolume",
     "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO", "local", "storageos", "csi",
 )  # fmt: skip
-"""In which upstream looks for them: of several, the first counts."""
+"""Upstream's order of sources. If several are set, the first is validated."""
 SOURCES = {name: _RULES[name] for name in _ORDER}
 
 
@@ -84,7 +84,7 @@ _POLICIES = ("Delete", "Recycle", "Retain")
 
 
 def validate_spec(spec: Object, name: str, path: str, errors: ErrorList) -> None:
-    """Of the persistent volume of this name."""
+    """Validate the spec of the PersistentVolume `name`."""
     _modes(spec, path, errors)
     _capacity(spec.get("capacity") or {}, f"{path}.capacity", errors)
     policy = spec.get("persistentVolumeReclaimPolicy")
@@ -133,7 +133,7 @@ def _source(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _is_root(source: Object | None) -> bool:
-    """Of a hostPath, however it is written."""
+    """Return whether a hostPath normalizes to the root directory."""
     return source is not None and not posixpath.normpath(source.get("path") or "").strip("/")
 
 
@@ -152,7 +152,7 @@ _INLINE = "in the context of inline volumes"
 
 
 def validate_inline(spec: Object, path: str, errors: ErrorList) -> None:
-    """A CSI volume that has no object of its own, and so neither claim nor class."""
+    """Validate an inline CSI volume, which cannot have a claim or a class."""
     for name in ("claimRef", "capacity", "nodeAffinity", "storageClassName"):
         if spec.get(name):
             errors.forbidden(f"{path}.{name}", f"may not be specified {_INLINE}")

@@ -1,4 +1,4 @@
-"""Annotations that mean something for pods: of mirror pods, old ones for profiles, and others."""
+"""Validates the pod annotations that Kubernetes interprets, such as those of mirror pods."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _INTEGER = re.compile(r"0|-[0-9]+|[1-9][0-9]*")
 
 
 def validate(pod: Object, path: str, errors: ErrorList) -> None:
-    """Of a pod or a template; `path` is that of its annotations."""
+    """Validate the annotations of a pod or a template. `path` is that of the annotations."""
     annotations = (pod.get("metadata") or {}).get("annotations")
     if not annotations:
         return
@@ -34,7 +34,7 @@ def validate(pod: Object, path: str, errors: ErrorList) -> None:
 
 
 def of_pod(pod: Object, errors: ErrorList) -> None:
-    """Of a pod itself."""
+    """Validate a pod's annotations."""
     validate(pod, "metadata.annotations", errors)
 
 
@@ -43,7 +43,7 @@ def _is_int32(text: str) -> bool:
 
 
 def _tolerations(text: str, path: str, errors: ErrorList) -> None:
-    """As JSON, from before the field was there."""
+    """Validate the legacy tolerations annotation, which holds JSON."""
     try:
         found = orjson.loads(text)
     except orjson.JSONDecodeError as error:
@@ -62,18 +62,18 @@ def _is_toleration(found: object) -> bool:
 
 
 def is_mirror(pod: Object) -> bool:
-    """Whether it shows what a kubelet runs from a file of its own."""
+    """Return whether this is the mirror pod of a static pod."""
     return MIRROR in (pod["metadata"].get("annotations") or {})
 
 
 def changed(new: Object, old: Object) -> bool:
-    """Whether anything here has to be looked at."""
+    """Return whether the annotations have changed."""
     after, before = new["metadata"].get("annotations"), old["metadata"].get("annotations")
     return (after or {}) != (before or {})
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Some stay as they were when the pod was made."""
+    """Forbid changes to the immutable annotations."""
     after = new["metadata"].get("annotations") or {}
     before = old["metadata"].get("annotations") or {}
     if after == before:

@@ -1,4 +1,4 @@
-"""What a pod's status says of the devices that it got."""
+"""Validates the resource claim fields of a pod's status."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(status: Object, spec: Object, errors: ErrorList) -> None:
-    """Claims that the spec names, and those that were made for its resources."""
+    """Validate the statuses of named claims and of the extended resource claim."""
     if status.get("resourceClaimStatuses"):
         known = {claim.get("name") or "" for claim in spec.get("resourceClaims") or ()}
         _claims(status["resourceClaimStatuses"], known, errors)
@@ -55,7 +55,7 @@ _KEYS = ("containerName", "resourceName", "requestName")
 
 
 def _mapping(mapping: Object, spec: Object, path: str, errors: ErrorList) -> None:
-    """Which request of the claim stands for which resource of a container."""
+    """Validate the mapping from a container's resource to a request of the claim."""
     name, resource = mapping.get("containerName") or "", mapping.get("resourceName") or ""
     containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     found = [container for container in containers if container.get("name") == name]

@@ -1,4 +1,4 @@
-"""Names: of the pod, of what it belongs to, and how it finds others by theirs."""
+"""Validates the names in a pod spec, its DNS settings and its host aliases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MAX_SEARCH_CHARACTERS = 2048
 
 
 def validate(spec: Object, path: str, errors: ErrorList) -> None:
-    """All of a pod's spec."""
+    """Validate all of these fields in a pod spec."""
     for name in ("serviceAccountName", "nodeName", "priorityClassName"):
         if spec.get(name):
             errors.all_invalid(f"{path}.{name}", spec[name], formats.subdomain(spec[name]))
@@ -41,7 +41,7 @@ def _hostname(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _resolver(config: Object | None, policy: str, path: str, errors: ErrorList) -> None:
-    """dnsConfig, which the policy None relies on."""
+    """Validate dnsConfig, which the policy None requires."""
     if policy == "None" and config is None:
         errors.required(path, "must provide `dnsConfig` when `dnsPolicy` is None")
         return
@@ -74,7 +74,7 @@ def _searches(searches: list[str], path: str, errors: ErrorList) -> None:
 
 
 def _hosts(aliases: list[Object], path: str, errors: ErrorList) -> None:
-    """hostAliases."""
+    """Validate hostAliases."""
     for at, alias in enumerate(aliases):
         own, address = f"{path}[{at}]", alias.get("ip") or ""
         errors.all_invalid(f"{own}.ip", address, formats.ip_address(address))

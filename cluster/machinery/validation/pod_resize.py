@@ -1,4 +1,4 @@
-"""What `resize` may change in a pod: cpu and memory, of containers and of the pod as a whole."""
+"""Validates the `resize` subresource, which can change container and pod-level CPU and memory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MEASURED = ("cpu", "memory")
 
 
 def validate(new: Object, old: Object, errors: ErrorList) -> None:
-    """Besides the rules for every pod."""
+    """Validate a resize, in addition to the rules for all pods."""
     after, before, status = new.get("spec") or {}, old.get("spec") or {}, old.get("status") or {}
     kind = status.get("qosClass") or qos.class_of(before)
     if qos.class_of(after) != kind:
@@ -24,7 +24,7 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _is_supported(status: Object) -> bool:
-    """Kubelets that can resize tell the resources of running containers."""
+    """Return whether the kubelet supports resizing, in which case it reports resources."""
     for container in status.get("containerStatuses") or ():
         if (container.get("state") or {}).get("running") is not None:
             return container.get("resources") is not None
@@ -68,7 +68,7 @@ def _containers(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _init(new: Object, old: Object, path: str, errors: ErrorList) -> None:
-    """Nothing starts an init container again, unless it is a sidecar."""
+    """Validate the resize of an init container. Only sidecars can be restarted."""
     if _more_than_amounts(new, old):
         text = "only cpu and memory resources for init or sidecar containers are mutable"
         errors.forbidden(path, text)
@@ -81,9 +81,7 @@ def _init(new: Object, old: Object, path: str, errors: ErrorList) -> None:
 
 
 def _more_than_amounts(new: Object, old: Object) -> bool:
-    """Whether anything but cpu and memory is another. Devices that are claimed stay as they are
-    only together with those.
-    """
+    """Return whether anything other than CPU and memory differs, or the container has claims."""
     resources = old.get("resources") or {}
     same = _fixed(new.get("resources")) == _fixed(resources) and not resources.get("claims")
     return not same or {**new, "resources": None} != {**old, "resources": None}
@@ -96,7 +94,7 @@ def _none_removed(new: Object, old: Object, path: str, what: str, errors: ErrorL
 
 
 def _fixed(resources: Object | None) -> Object:
-    """All but cpu and memory."""
+    """Return the resources other than CPU and memory."""
     found: Object = {}
     for part in _PARTS:
         amounts = (resources or {}).get(part) or {}

@@ -1,4 +1,4 @@
-"""What the status of a pod may become. Kubelets write it often: most of it is seldom there."""
+"""Validates pod status updates. Kubelets write them often, so absent fields are skipped early."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _COUNT = "must be a non-negative integer"
 
 
 def validate(new: Object, old: Object, errors: ErrorList) -> None:
-    """A status that takes the place of an older one."""
+    """Validate a status update."""
     status, before, spec = new.get("status") or {}, old.get("status") or {}, old.get("spec") or {}
     if status == before:
         return
@@ -46,7 +46,7 @@ def _conditions(conditions: list[Object], errors: ErrorList) -> None:
 
 
 def _nominated(status: Object, before: Object, spec: Object, errors: ErrorList) -> None:
-    """The node that a pod is to have makes room only while it has none."""
+    """Allow a nominated node only while the pod is unscheduled."""
     path, name = "status.nominatedNodeName", status.get("nominatedNodeName")
     if not name or name == before.get("nominatedNodeName"):
         return
@@ -56,7 +56,7 @@ def _nominated(status: Object, before: Object, spec: Object, errors: ErrorList) 
 
 
 def _transitions(status: Object, before: Object, spec: Object, errors: ErrorList) -> None:
-    """What has ended for good does not come back."""
+    """Forbid leaving the terminated state for containers that cannot restart."""
     if container_restarts.all_start_again(spec):
         kinds = ["ephemeralContainers"]
     else:
@@ -90,7 +90,7 @@ def _may_run(kind: str, name: str | None, exit_code: int, spec: Object) -> bool:
 
 
 def _addresses(status: Object, before: Object, name: str, errors: ErrorList) -> None:
-    """At most one of each family; those that were there already may stay."""
+    """Allow at most one address per IP family. Unchanged addresses are not checked."""
     path, found = f"status.{name}", [each.get("ip") or "" for each in status.get(name) or ()]
     known = [each.get("ip") for each in before.get(name) or ()]
     if found == known:

@@ -1,4 +1,4 @@
-"""What may change in a pod."""
+"""Validates pod updates."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _IMMUTABLE = (
 
 
 def validate(new: Object, old: Object, errors: ErrorList, subresource: str) -> None:
-    """Through each subresource, other parts of a pod may change."""
+    """Validate an update. Each subresource allows different changes."""
     if subresource == "status":
         if pod_annotations.changed(new, old):
             errors.made_worse(pod_annotations.of_pod, new, old)
@@ -52,7 +52,7 @@ _FIXED = {
 
 
 def _fixed(pod: Object, subresource: str) -> str:
-    """Why nothing of the pod can change in this way; "": some can."""
+    """Return why the pod does not support this subresource, or an empty string."""
     if pod_annotations.is_mirror(pod):
         return f"static pods {_FIXED[subresource]}"
     windows = (pod["spec"].get("os") or {}).get("name") == "windows"
@@ -60,7 +60,7 @@ def _fixed(pod: Object, subresource: str) -> str:
 
 
 def _ephemeral(after: Object, before: Object, errors: ErrorList) -> None:
-    """Ephemeral containers come, but neither go nor change."""
+    """Allow adding ephemeral containers, but not removing or changing them."""
     path, new = "spec.ephemeralContainers", after.get("ephemeralContainers") or []
     kept = {container.get("name"): container for container in new}
     for old in before.get("ephemeralContainers") or ():
@@ -74,7 +74,7 @@ def _ephemeral(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _spec(after: Object, before: Object, errors: ErrorList) -> None:
-    """Images, a shorter deadline and more tolerations: nothing else of a spec may change."""
+    """Allow only changes to images, a shorter deadline and additional tolerations."""
     for name in ("containers", "initContainers"):
         if len(after.get(name) or ()) != len(before.get(name) or ()):
             errors.forbidden(f"spec.{name}", "pod updates may not add or remove containers")
@@ -91,7 +91,7 @@ def _spec(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _shorter_deadline(after: Object, before: Object, errors: ErrorList) -> bool:
-    """Whether it is one that can be compared."""
+    """Validate the deadline's change. Returns False if the new value is out of range."""
     new, old = after.get("activeDeadlineSeconds"), before.get("activeDeadlineSeconds")
     path = "spec.activeDeadlineSeconds"
     if new is None:
@@ -145,7 +145,7 @@ def _fewer_gates(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _stricter_place(after: Object, before: Object, errors: ErrorList) -> None:
-    """The nodes that a gated pod may run on can only become fewer."""
+    """Allow a gated pod's node selection only to become stricter."""
     selector, wider = after.get("nodeSelector") or {}, before.get("nodeSelector") or {}
     if not wider.items() <= selector.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
@@ -167,7 +167,7 @@ def _terms(spec: Object) -> list[Object]:
 
 
 def _only_adds(new: Object, old: Object) -> bool:
-    """An empty term matches no node, and must go on doing so."""
+    """Return whether a term only gained requirements. An empty term must stay empty."""
     parts = ("matchExpressions", "matchFields")
     if not any(old.get(part) for part in parts):
         return not any(new.get(part) for part in parts)

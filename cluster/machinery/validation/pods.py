@@ -1,4 +1,4 @@
-"""Pods: their specs, alone and in templates."""
+"""Validates the specs of pods and pod templates."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _PREEMPTION = ("PreemptLowerPriority", "Never")
 
 
 def validate(pod: Object, errors: ErrorList) -> None:
-    """A pod itself, for which more counts than for templates."""
+    """Validate a pod, which has more rules than a template."""
     spec, path = pod.get("spec") or {}, "spec"
     pod_annotations.of_pod(pod, errors)
     validate_spec(spec, path, errors)
@@ -42,7 +42,7 @@ def validate(pod: Object, errors: ErrorList) -> None:
 
 
 def _volumes(pod: Object, path: str, errors: ErrorList) -> None:
-    """Volumes that are made for this pod alone."""
+    """Validate the volumes that depend on the pod's name or service account."""
     found = pod["spec"]["volumes"]
     volumes.validate_claim_names(pod["metadata"].get("name") or "", found, path, errors)
     for at, volume in enumerate(() if pod["spec"].get("serviceAccountName") else found):
@@ -105,7 +105,7 @@ def _scheduling(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _gates(spec: Object, path: str, errors: ErrorList) -> None:
-    """What a pod waits for: before it is scheduled, and before it is ready."""
+    """Validate the readiness gates and scheduling gates."""
     for at, gate in enumerate(spec.get("readinessGates") or ()):
         own, name = f"{path}.readinessGates[{at}].conditionType", gate.get("conditionType") or ""
         errors.all_invalid(own, name, formats.qualified_name(name))

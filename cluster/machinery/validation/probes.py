@@ -13,7 +13,7 @@ _NUMBERS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successTh
 
 
 def validate_all(container: Object, grace_s: int | None, path: str, errors: ErrorList) -> None:
-    """The three probes and the hooks of a container; `grace_s`: what its pod has to end."""
+    """Validate a container's probes and hooks. `grace_s` is the pod's grace period."""
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
         if container.get(name) is not None:
             _probe(container[name], f"{path}.{name}", name == "readinessProbe", errors)
@@ -75,7 +75,7 @@ def _port(port: Any, path: str, errors: ErrorList) -> None:
 
 
 def _sleep(hook: Object, grace_s: int | None, path: str, errors: ErrorList) -> None:
-    """No longer than the pod has to end, unless another handler goes before it."""
+    """Limit a sleep hook to the grace period, unless another handler is also set."""
     if hook.get("sleep") is None or grace_s is None:
         return
     seconds = hook["sleep"].get("seconds") or 0

@@ -1,4 +1,4 @@
-"""Devices that pods claim (`resourceClaims`), and containers that use them."""
+"""Validates a pod's `resourceClaims` and the containers' references to them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cluster.machinery.validation.field import ErrorList, Object, shown
 
 
 def of_pod(claims: list[Object], path: str, errors: ErrorList) -> None:
-    """Each has a name in the pod, and is there already or made from a template."""
+    """Require a unique name, and either an existing claim or a template."""
     seen: set[str] = set()
     for at, claim in enumerate(claims):
         own, name = f"{path}[{at}]", claim.get("name") or ""
@@ -38,7 +38,7 @@ def _source(claim: Object, path: str, errors: ErrorList) -> None:
 
 
 def references(used: list[Object], known: set[str], path: str, errors: ErrorList) -> None:
-    """What a container uses: whole claims, or single requests of them, each once."""
+    """Validate a container's references to claims or to single requests."""
     seen: set[str] = set()
     for at, entry in enumerate(used):
         own, name = f"{path}[{at}]", entry.get("name") or ""
@@ -54,7 +54,7 @@ def references(used: list[Object], known: set[str], path: str, errors: ErrorList
 
 
 def _repeated(name: str, request: str, seen: set[str], path: str, errors: ErrorList) -> None:
-    """`seen`: whole claims by name, and requests as "claim/request"."""
+    """Reject duplicates. `seen` holds claim names and `claim/request` pairs."""
     if name in seen:
         errors.duplicate(path, name)
         return

@@ -1,4 +1,4 @@
-"""References to the amounts that a container has: `resourceFieldRef`."""
+"""Validates `resourceFieldRef`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _CALLED = {
 
 
 def validate(reference: Object, path: str, errors: ErrorList, *, of_volume: bool) -> None:
-    """A known amount, in a known unit; volumes have to say of which container."""
+    """Require a known resource and divisor. A volume must also name the container."""
     name = reference.get("resource") or ""
     if of_volume and not reference.get("containerName"):
         errors.required(f"{path}.containerName")

@@ -1,4 +1,4 @@
-"""Amounts of resources: requests and limits, of containers and of pods as a whole."""
+"""Validates container and pod-level requests and limits."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ _Name = Callable[[str, str, ErrorList], None]
 
 
 def container(found: Object, claims: set[str], path: str, errors: ErrorList) -> None:
-    """Of a container: requests may not exceed limits. `claims`: what its pod has."""
+    """Validate a container's resources. `claims` has the names of the pod's claims."""
     _requirements(found, path, _container_name, errors)
     if found.get("claims"):
         resource_claims.references(found["claims"], claims, f"{path}.claims", errors)
 
 
 def overhead(found: Object, path: str, errors: ErrorList) -> None:
-    """What a pod takes beside its containers: as if it were limits."""
+    """Validate the pod overhead like limits."""
     _requirements({"limits": found}, path, _container_name, errors)
 
 
 def pod(spec: Object, claims: set[str], path: str, errors: ErrorList) -> None:
-    """Of a pod as a whole: no less than its containers ask for, and no container may have more."""
+    """Require pod-level resources to cover the containers' requests and each one's limits."""
     whole = spec["resources"]
     if whole.get("claims") is not None:
         errors.forbidden(f"{path}.claims", "claims may not be set for Resources at pod-level")
@@ -44,7 +44,7 @@ def pod(spec: Object, claims: set[str], path: str, errors: ErrorList) -> None:
 
 
 def _enough(spec: Object, part: str, path: str, errors: ErrorList) -> None:
-    """Requests for all containers together; of limits, only those that are requests as well."""
+    """Require the pod-level amount to cover the containers' total requests and huge pages."""
     given = spec["resources"].get(part)
     for name, needed in pod_resources.together(spec, part).items() if given else ():
         counts = part == "requests" or name.startswith(HUGE_PAGES)

@@ -1,4 +1,4 @@
-"""Names of resources: what containers ask for, and what quotas and limit ranges count."""
+"""Classifies and validates resource names in containers, quotas and limit ranges."""
 
 from __future__ import annotations
 
@@ -23,33 +23,33 @@ _STANDARD = {*_OF_QUOTAS, "storage"}
 
 
 def is_native(name: str) -> bool:
-    """Known to Kubernetes itself."""
+    """Return whether Kubernetes itself defines the resource."""
     return "/" not in name or "kubernetes.io/" in name
 
 
 def is_extended(name: str) -> bool:
-    """Devices and the like; quotas call them `requests.` and the name."""
+    """Return whether this is a valid extended resource name."""
     is_other = extended_resources.is_extended(name)
     return is_other and not formats.qualified_name(f"requests.{name}")
 
 
 def is_whole(name: str) -> bool:
-    """Nobody has half a pod, or half a device."""
+    """Return whether amounts must be integers, as for pods and devices."""
     return name in COUNTED or is_extended(name)
 
 
 def may_exceed(name: str) -> bool:
-    """Whether limits may come to more than there is: not of devices and huge pages."""
+    """Return whether the resource can be overcommitted. Devices and huge pages cannot."""
     return is_native(name) and not name.startswith(HUGE_PAGES)
 
 
 def is_of_quotas(name: str) -> bool:
-    """What quotas count by itself."""
+    """Return whether this is a standard quota resource."""
     return name in _OF_QUOTAS or name.startswith((HUGE_PAGES, f"requests.{HUGE_PAGES}"))
 
 
 def of_any(name: str) -> list[str]:
-    """Why it names no resource."""
+    """Return the errors of a resource name."""
     if name in _STANDARD:
         return []
     wrong = formats.qualified_name(name)
@@ -60,7 +60,7 @@ def of_any(name: str) -> list[str]:
 
 @lru_cache(maxsize=1024)
 def of_container(name: str) -> list[str]:
-    """Why no container can ask for it."""
+    """Return the errors of a resource name in a container."""
     if name in _OF_CONTAINERS:
         return []
     wrong = of_any(name)
@@ -73,6 +73,6 @@ def of_container(name: str) -> list[str]:
 
 @lru_cache(maxsize=1024)
 def of_quota(name: str) -> list[str]:
-    """Why no quota can count it."""
+    """Return the errors of a resource name in a quota."""
     known = "/" in name or is_of_quotas(name)
     return of_any(name) + ([] if known else ["must be a standard resource for quota"])

@@ -37,7 +37,7 @@ def of_pod(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _own_users(spec: Object, path: str, errors: ErrorList) -> None:
-    """Users of its own go with no other namespace of the host, nor with raw devices."""
+    """With a user namespace, forbid host namespaces and raw block devices."""
     for name, shown in (("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"),
                         ("hostIPC", "HostIPC")):  # fmt: skip
         if spec.get(name):
@@ -83,7 +83,7 @@ def _without_escalation(context: Object, path: str, errors: ErrorList) -> None:
 
 
 def user_or_group(number: int | None, path: str, errors: ErrorList) -> None:
-    """A numeric ID of either."""
+    """Validate a numeric user or group ID."""
     if number is not None and not 0 <= number <= MAX_ID:
         errors.invalid(path, number, _ID_WRONG)
 
@@ -118,7 +118,7 @@ def _seccomp(profile: Object, path: str, errors: ErrorList) -> None:
 
 
 def app_armor(profile: Object, path: str, errors: ErrorList) -> None:
-    """A profile, which has a name if it is one of the node's."""
+    """Validate an AppArmor profile. Only the type Localhost has a name."""
     _type(profile, path, "appArmorProfile", errors)
     own, name = f"{path}.localhostProfile", profile.get("localhostProfile")
     if profile.get("type") != "Localhost":

@@ -10,7 +10,7 @@ OPERATOR_WRONG = "not a valid selector operator"
 
 
 def validate(selector: Object, path: str, errors: ErrorList) -> None:
-    """Keys, values and operators."""
+    """Validate the keys, values and operators."""
     if selector.get("matchLabels"):
         metadata.labels(selector["matchLabels"], f"{path}.matchLabels", errors)
     for at, entry in enumerate(selector.get("matchExpressions") or ()):
@@ -21,7 +21,7 @@ def validate(selector: Object, path: str, errors: ErrorList) -> None:
 
 
 def operator(entry: Object, path: str, errors: ErrorList) -> None:
-    """Of an expression: it is known, and has values if it needs some."""
+    """Require a known operator, with values if and only if it takes them."""
     found, given = entry.get("operator") or "", entry.get("values") or ()
     if found in ("In", "NotIn"):
         if not given:
@@ -39,12 +39,12 @@ def operator(entry: Object, path: str, errors: ErrorList) -> None:
 
 
 def key(entry: Object, path: str, errors: ErrorList) -> None:
-    """Of an expression: a label's."""
+    """Require an expression's key to be a label key."""
     found = entry.get("key") or ""
     errors.all_invalid(f"{path}.key", found, formats.qualified_name(found))
 
 
 def values(entry: Object, path: str, errors: ErrorList) -> None:
-    """Of an expression: what a label may have."""
+    """Require an expression's values to be label values."""
     for at, value in enumerate(entry.get("values") or ()):
         errors.all_invalid(f"{path}.values[{at}]", value, formats.label_value(value))

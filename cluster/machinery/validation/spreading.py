@@ -11,7 +11,7 @@ POSITIVE = "must be greater than zero"
 
 
 def validate(constraints: list[Object], path: str, errors: ErrorList) -> None:
-    """Each alone, and no two of a kind."""
+    """Validate each constraint, and reject duplicates."""
     for at, constraint in enumerate(constraints):
         own = f"{path}[{at}]"
         _constraint(constraint, own, errors)

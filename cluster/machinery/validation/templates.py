@@ -1,4 +1,4 @@
-"""Templates of pods, wherever a workload keeps them."""
+"""Validates the pod templates of workloads."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(spec: Object, errors: ErrorList, path: str = "spec") -> Object:
-    """Labels, annotations and the pod's spec, which is returned."""
+    """Validate `spec.template`, and return its pod spec."""
     template = spec.get("template") or {}
     return validate_template(template, f"{path}.template", errors)
 
 
 def validate_template(template: Object, path: str, errors: ErrorList) -> Object:
-    """The same for a template itself."""
+    """Validate a template's labels, annotations and pod spec, and return that spec."""
     meta = template.get("metadata") or {}
     if meta.get("labels"):
         metadata.labels(meta["labels"], f"{path}.labels", errors)

@@ -1,4 +1,4 @@
-"""Tolerations of pods: taints that do not keep them from a node."""
+"""Validates a pod's tolerations."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 
 def validate(tolerations: list[Object], path: str, errors: ErrorList) -> None:
-    """Each alone."""
+    """Validate each toleration."""
     for at, toleration in enumerate(tolerations):
         own = f"{path}[{at}]"
         key, operator = toleration.get("key") or "", toleration.get("operator") or ""
@@ -31,7 +31,7 @@ def _operator(value: str, operator: str, path: str, errors: ErrorList) -> None:
         if value:
             errors.invalid(path, value, "value must be empty when `operator` is 'Exists'")
     else:
-        # The comparisons are known, but behind a gate that is closed by default.
+        # Lt and Gt are behind a feature gate that is off by default.
         compares = ("Lt", "Gt") if operator in ("Lt", "Gt") else ()
         errors.not_supported(path, operator, ("Equal", "Exists", *compares))
 

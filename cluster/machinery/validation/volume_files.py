@@ -1,4 +1,4 @@
-"""Volumes whose files come from the API: config maps, secrets, fields of the pod, and tokens."""
+"""Validates volumes with files from the API: ConfigMaps, Secrets, pod fields and tokens."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ MAX_TOKEN_S = 1 << 32
 
 
 def config_map(source: Object, path: str, errors: ErrorList) -> None:
-    """All keys of a config map, or some."""
+    """Validate a configMap volume."""
     needs("name")(source, path, errors)
     _mode(source.get("defaultMode"), f"{path}.defaultMode", errors)
     _items(source, path, errors)
 
 
 def secret(source: Object, path: str, errors: ErrorList) -> None:
-    """All keys of a secret, or some."""
+    """Validate a secret volume."""
     needs("secretName")(source, path, errors)
     _mode(source.get("defaultMode"), f"{path}.defaultMode", errors)
     _items(source, path, errors)
 
 
 def git_repo(source: Object, path: str, errors: ErrorList) -> None:
-    """What once was checked out."""
+    """Validate a deprecated gitRepo volume."""
     needs("repository")(source, path, errors)
     below(source.get("directory") or "", f"{path}.directory", errors)
 
@@ -48,7 +48,7 @@ def _items(source: Object, path: str, errors: ErrorList) -> None:
 
 
 def downward(source: Object, path: str, errors: ErrorList) -> None:
-    """Fields of the pod itself. Upstream's paths do not say which item is wrong."""
+    """Validate a downwardAPI volume. Like upstream's, the error paths have no index."""
     _mode(source.get("defaultMode"), f"{path}.defaultMode", errors)
     for item in source.get("items") or ():
         _field(item, path, errors)
@@ -74,7 +74,7 @@ def _field(item: Object, path: str, errors: ErrorList) -> None:
 
 
 def projected(source: Object, path: str, errors: ErrorList) -> None:
-    """Each source names one kind of files, and no two have a file of the same name."""
+    """Require one type per source, and unique file paths."""
     _mode(source.get("defaultMode"), f"{path}.defaultMode", errors)
     taken: set[str] = set()
     for at, entry in enumerate(source.get("sources") or ()):
@@ -105,7 +105,7 @@ _PROJECTED = ("secret", "configMap", "downwardAPI", "serviceAccountToken")
 
 
 def _files(entry: Object) -> Iterator[tuple[str, str]]:
-    """Paths that the source names, each with what a message shows of it."""
+    """Yield each file path of a source, with the value that an error shows."""
     for name in ("secret", "configMap", "downwardAPI"):
         part = entry.get(name) or {}
         for item in part.get("items") or ():
@@ -122,7 +122,7 @@ def _token(token: Object, path: str, place: str, errors: ErrorList) -> None:
 
 
 def lifetime(seconds: int, path: str, errors: ErrorList) -> None:
-    """Of tokens that a pod or a CSI driver gets."""
+    """Validate the lifetime of a token for a pod or a CSI driver."""
     if seconds < MIN_TOKEN_S:
         errors.invalid(path, seconds, "may not specify a duration less than 10 minutes")
     if seconds > MAX_TOKEN_S:

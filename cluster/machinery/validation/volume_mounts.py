@@ -1,4 +1,4 @@
-"""Where containers have the volumes of their pod: as folders, or as bare disks."""
+"""Validates a container's volume mounts and block devices."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _CLAIMED = ("persistentVolumeClaim", "ephemeral")
 def validate(
     container: Object, volumes: list[Object], mountable: set[str], path: str, errors: ErrorList
 ) -> None:
-    """Mounts and devices of a container, which may not stand in each other's way.
+    """Validate mounts and devices, which must not conflict.
 
     `mountable` has the names of the `volumes` that are valid.
     """
@@ -37,7 +37,7 @@ def validate(
 def _apart(
     own: list[Object], key: str, others: list[Object], theirs: str, path: str, errors: ErrorList
 ) -> None:
-    """No volume is both, and no place has both."""
+    """Reject a volume or a path that is used by both a mount and a device."""
     field = {"mountPath": "volumeMounts", "devicePath": "volumeDevices"}[theirs]
     names, places = ({other.get(k) for other in others} for k in ("name", theirs))
     for at, each in enumerate(own):
@@ -61,8 +61,9 @@ def _named(entry: Object, known: Iterable[str], path: str, errors: ErrorList) ->
 
 
 def validate_mounts(mounts: list[Object], volumes: set[str], path: str, errors: ErrorList) -> None:
-    """Each names a volume of the pod and has a place of its own. Some of upstream's paths do not
-    say which mount is wrong.
+    """Require an existing volume and a unique path for each mount.
+
+    As upstream, some error paths have no index.
     """
     places: set[str] = set()
     for at, mount in enumerate(mounts):
@@ -78,7 +79,7 @@ def validate_mounts(mounts: list[Object], volumes: set[str], path: str, errors: 
 
 
 def _part(mount: Object, path: str, own: str, errors: ErrorList) -> None:
-    """Of the volume."""
+    """Validate `subPath` and `subPathExpr`."""
     if mount.get("subPath"):
         below(mount["subPath"], f"{path}.subPath", errors)
     expression = mount.get("subPathExpr")
@@ -110,7 +111,7 @@ def _options(mount: Object, path: str, errors: ErrorList) -> None:
 def _devices(
     devices: list[Object], volumes: set[str], claimed: set[str], path: str, errors: ErrorList
 ) -> None:
-    """Of claims only, each once."""
+    """Require each device to refer to a different claim volume."""
     names: set[str] = set()
     places: set[str] = set()
     for at, device in enumerate(devices):

@@ -1,6 +1,6 @@
-"""Where the data of volumes is: disks, hosts and servers, for pods and persistent volumes alike.
+"""Validates the volume sources that pods and PersistentVolumes share.
 
-Plugins that Kubernetes has no more are held to their rules too: their objects are still read.
+Sources whose plugins Kubernetes has removed are validated too, because the API still accepts them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from cluster.machinery.validation import formats, paths
 from cluster.machinery.validation.field import ErrorList, Object
 
 Rule = Callable[[Object, str, ErrorList], None]
-"""Of one source, with its path."""
+"""Validates one source at a path."""
 
 TOO_MANY = "may not specify more than 1 volume type"
 _CALLED = {"gcePersistentDisk": "persistentDisk"}
@@ -22,8 +22,9 @@ MAX_DRIVER_NAME = 63
 
 
 def validate_one(holder: Object, rules: Mapping[str, Rule], path: str, errors: ErrorList) -> str:
-    """Exactly one source: the first by the order of `rules` counts, and is held to its own.
-    Returns its name."""
+    """Require exactly one source, validate the first in the order of `rules`, and return its
+    name.
+    """
     given = [name for name, value in holder.items() if value is not None and name in rules]
     if not given:
         errors.required(path, "must specify a volume type")
@@ -38,7 +39,7 @@ def validate_one(holder: Object, rules: Mapping[str, Rule], path: str, errors: E
 
 
 def needs(*names: str) -> Rule:
-    """A source that means nothing without these fields."""
+    """Return a rule that requires these fields."""
 
     def check(source: Object, path: str, errors: ErrorList) -> None:
         for name in names:
@@ -49,7 +50,7 @@ def needs(*names: str) -> Rule:
 
 
 def secret_needs(*names: str) -> Rule:
-    """A source whose secret, if it names one, needs these fields."""
+    """Return a rule that requires these fields in the optional Secret reference."""
 
     def check(source: Object, path: str, errors: ErrorList) -> None:
         if source.get("secretRef") is not None:
@@ -59,7 +60,7 @@ def secret_needs(*names: str) -> Rule:
 
 
 def every(*rules: Rule) -> Rule:
-    """A source that all of these rules hold for."""
+    """Return a rule that applies all of these rules."""
 
     def check(source: Object, path: str, errors: ErrorList) -> None:
         for rule in rules:
@@ -121,7 +122,7 @@ def _flocker(source: Object, path: str, errors: ErrorList) -> None:
 
 
 def storage_os(source: Object, path: str, errors: ErrorList) -> None:
-    """A volume of StorageOS, in a namespace of its own."""
+    """Validate a StorageOS volume."""
     needs("volumeName")(source, path, errors)
     for name in ("volumeName", "volumeNamespace"):
         if source.get(name):
@@ -135,7 +136,7 @@ UNIT_WRONG = f"must be between 0 and {MAX_UNIT}, inclusive"
 
 
 def _partitioned(name: str) -> Rule:
-    """A disk of a cloud, found by `name`; partition 0 is the whole of it."""
+    """Return the rule for a cloud disk with the ID field `name`. Partition 0 is the whole disk."""
 
     def check(source: Object, path: str, errors: ErrorList) -> None:
         needs(name)(source, path, errors)
@@ -197,7 +198,7 @@ def _flex(source: Object, path: str, errors: ErrorList) -> None:
 
 
 def driver_name(name: str, path: str, errors: ErrorList) -> None:
-    """A CSI driver's: a subdomain in either case."""
+    """Require a CSI driver name to be a DNS subdomain, ignoring case."""
     if not name:
         errors.required(path)
         return
@@ -223,4 +224,4 @@ SHARED: Mapping[str, Rule] = {
     "portworxVolume": needs("volumeID"),
     "scaleIO": needs("gateway", "system", "volumeName"),
 }
-"""The sources whose rules do not depend on who names them."""
+"""The sources whose rules are the same in pods and PersistentVolumes."""

@@ -71,7 +71,7 @@ _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 
 
 def _image(source: Object, path: str, errors: ErrorList) -> None:
-    """A template may leave the image to whoever makes pods from it."""
+    """Validate an image volume. A template may omit the reference."""
     if path.startswith("spec.volumes[") and not source.get("reference"):
         errors.required(f"{path}.reference")
     errors.one_of(f"{path}.pullPolicy", source.get("pullPolicy"), _PULL_POLICIES)
@@ -102,12 +102,12 @@ _ORDER = (
     "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO",
     "csi", "ephemeral", "image",
 )  # fmt: skip
-"""In which upstream looks for them: of several, the first counts."""
+"""Upstream's order of sources. If several are set, the first is validated."""
 SOURCES = {name: _RULES[name] for name in _ORDER}
 
 
 def validate_claim_names(pod: str, volumes: list[Object], path: str, errors: ErrorList) -> None:
-    """Of the claims that are made for ephemeral volumes of the pod of this name."""
+    """Validate the names of the claims that the pod's ephemeral volumes will create."""
     made = {f"{pod}-{v.get('name') or ''}" for v in volumes if v.get("ephemeral") is not None}
     for at, volume in enumerate(volumes if made and pod else ()):
         own, name = f"{path}[{at}]", volume.get("name") or ""

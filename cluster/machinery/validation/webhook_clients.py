@@ -1,4 +1,4 @@
-"""Where a webhook is called: a URL, or a Service; of admission and of conversion alike."""
+"""Validates the URL or Service of an admission or conversion webhook."""
 
 from __future__ import annotations
 

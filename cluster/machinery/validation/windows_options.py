@@ -1,6 +1,6 @@
-"""Options of security contexts for pods on Windows.
+"""Validates the Windows options of security contexts.
 
-No node here runs Windows, but manifests for such clusters are judged as there.
+raykube has no Windows nodes, but it validates such manifests as upstream does.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _REFUSED = re.compile(r'["/\\:;|=,+*?<>@\[\]]')
 
 
 def validate(options: Object, path: str, errors: ErrorList) -> None:
-    """Credentials and the user."""
+    """Validate the GMSA credentials and the user name."""
     name, spec = options.get("gmsaCredentialSpecName"), options.get("gmsaCredentialSpec")
     user = options.get("runAsUserName")
     if name is not None:
@@ -41,7 +41,7 @@ def validate(options: Object, path: str, errors: ErrorList) -> None:
 
 
 def _user_name(name: str) -> Iterator[str]:
-    """What is wrong with a user, who may have a domain: DOMAIN\\\\user."""
+    """Yield the errors of a user name, which may have a domain prefix."""
     if not name:
         yield " cannot be an empty string"
     elif _CONTROL.search(name):
@@ -74,7 +74,7 @@ def _user(user: str) -> Iterator[str]:
 
 
 def host_processes(spec: Object, path: str, errors: ErrorList) -> None:
-    """Either all containers of a pod are processes of the host, or none is."""
+    """Require that all containers of a pod are host processes, or none."""
     of_pod = _host_process(spec)
     found = []
     for place, container in containers_of(spec, path):

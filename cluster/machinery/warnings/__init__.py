@@ -1,7 +1,7 @@
-"""What is allowed and hardly meant: the warnings of upstream, for whoever writes an object.
+"""Upstream's warnings about objects that are valid but probably wrong.
 
-Belongs here: warnings that follow from the object alone, with upstream's paths and words. Does
-not: what is refused (`validation`), unknown fields (`strict`), warnings of admission.
+These warnings depend on the object alone, and use upstream's paths and wording. Errors are in
+`validation`, unknown fields in `strict`, and admission has its own warnings.
 """
 
 from __future__ import annotations

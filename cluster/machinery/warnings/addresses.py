@@ -1,4 +1,4 @@
-"""Addresses in forms that programs read differently."""
+"""Warnings about ambiguous IP addresses and CIDRs."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from cluster.machinery.warnings.found import Found
 
 
 def address(value: str, path: str, found: Found) -> None:
-    """An IPv6 address has one canonical form."""
+    """Warn about an IPv6 address that is not in canonical form."""
     try:
         parsed = ipaddress.ip_address(value)
-    except ValueError:  # not every field is held to be an address
+    except ValueError:  # some fields are not validated as addresses
         return
     if isinstance(parsed, ipaddress.IPv6Address) and str(parsed) != value:
         text = f'IPv6 address "{value}" should be in RFC 5952 canonical format ("{parsed}")'
@@ -19,7 +19,7 @@ def address(value: str, path: str, found: Found) -> None:
 
 
 def network(value: str, path: str, found: Found) -> None:
-    """A network has no bits set behind its prefix."""
+    """Warn about a CIDR with host bits."""
     try:
         whole = ipaddress.ip_interface(value.strip())
     except ValueError:

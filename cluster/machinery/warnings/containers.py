@@ -1,4 +1,4 @@
-"""Containers: variables, amounts and ports that stand in each other's way."""
+"""Warnings about containers: duplicate variables and ports, and fractional bytes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def validate(spec: Object, path: str, found: Found) -> None:
 
 
 def _hidden(variables: list[Object], path: str, found: Found) -> None:
-    """A variable that is there twice, unless the second is made from the first."""
+    """Warn about a duplicate variable, unless its value refers to the earlier one."""
     seen: set[str] = set()
     for at, variable in enumerate(variables):
         name, value = variable["name"], variable.get("value") or ""
@@ -53,14 +53,14 @@ def _ports(ports: list[tuple[str, Object]], found: Found) -> None:
 
 
 def _as_go(port: Object) -> str:
-    """Upstream's text of the whole definition."""
+    """Format a port as Go prints the struct."""
     numbers = f"HostPort:0 ContainerPort:{port['containerPort']}"
     protocol, ip = port.get("protocol") or "", port["hostIP"]
     return f"{{Name:{port.get('name') or ''} {numbers} Protocol:{protocol} HostIP:{ip}}}"
 
 
 def _clash(port: Object, other: Object) -> str:
-    """How two definitions of one port get on."""
+    """Classify the conflict between two definitions of one port."""
     (ip, number), (its_ip, its_number) = (
         (p.get("hostIP") or "", p.get("hostPort") or 0) for p in (port, other)
     )

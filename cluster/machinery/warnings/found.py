@@ -16,12 +16,12 @@ class Found(list[str]):
     """The warnings so far."""
 
     def add(self, path: str, text: str) -> None:
-        """About one field."""
+        """Add a warning about one field."""
         if len(self) < MAX_WARNINGS:
             self.append(f"{path}: {text}")
 
     def fraction(self, amounts: Object | None, name: str, path: str) -> None:
-        """Bytes come whole."""
+        """Warn about a fractional number of bytes."""
         amount = (amounts or {}).get(name)
         if amount is not None and quantity.parse(amount) % quantity.NANO:
             shown = quantity.canonical(amount)

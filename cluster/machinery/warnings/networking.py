@@ -1,4 +1,4 @@
-"""Services, endpoints, ingresses and network policies."""
+"""Warnings about Services, endpoints, Ingresses and NetworkPolicies."""
 
 from __future__ import annotations
 
@@ -62,12 +62,12 @@ def _external(spec: Object, found: Found) -> None:
 
 
 def _is_managed(obj: Object, by: tuple[str, tuple[str, ...]]) -> bool:
-    """What controllers write has been looked at by them."""
+    """Return whether a built-in controller manages the object. Those get no warnings."""
     return (obj["metadata"].get("labels") or {}).get(by[0]) in by[1]
 
 
 def of_endpoints(endpoints: Object, found: Found) -> None:
-    """Addresses."""
+    """Warn about ambiguous addresses."""
     if _is_managed(endpoints, _MANAGED_ENDPOINTS):
         return
     for at, subset in enumerate(endpoints.get("subsets") or ()):
@@ -77,7 +77,7 @@ def of_endpoints(endpoints: Object, found: Found) -> None:
 
 
 def of_slice(slice_: Object, found: Found) -> None:
-    """Addresses."""
+    """Warn about ambiguous addresses."""
     if slice_.get("addressType") != "FQDN" and not _is_managed(slice_, _MANAGED_SLICES):
         for at, endpoint in enumerate(slice_.get("endpoints") or ()):
             for index, value in enumerate(endpoint.get("addresses") or ()):
@@ -85,7 +85,7 @@ def of_slice(slice_: Object, found: Found) -> None:
 
 
 def of_ingress(ingress: Object, found: Found) -> None:
-    """The class is a field."""
+    """Warn about the deprecated class annotation."""
     annotations = ingress["metadata"].get("annotations") or {}
     if _CLASS in annotations and (ingress.get("spec") or {}).get("ingressClassName") is None:
         text = f'annotation "{_CLASS}" is deprecated, please use'
@@ -93,7 +93,7 @@ def of_ingress(ingress: Object, found: Found) -> None:
 
 
 def of_policy(policy: Object, found: Found) -> None:
-    """Blocks of addresses."""
+    """Warn about ambiguous CIDRs in IP blocks."""
     spec = policy.get("spec") or {}
     for direction, peers in (("ingress", "from"), ("egress", "to")):
         for at, rule in enumerate(spec.get(direction) or ()):

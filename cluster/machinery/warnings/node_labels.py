@@ -1,4 +1,4 @@
-"""Labels of nodes that have newer names."""
+"""Warnings about deprecated node labels."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DEPRECATED = {
 
 
 def in_term(term: Object, path: str, found: Found, *, values: bool = False) -> None:
-    """Of a node selector; with `values`, those that no label can have too."""
+    """Check a node selector term. With `values`, also warn about invalid label values."""
     for at, entry in enumerate(term.get("matchExpressions") or ()):
         own, key = f"{path}.matchExpressions[{at}]", entry.get("key") or ""
         if key in DEPRECATED:

@@ -1,4 +1,4 @@
-"""Quotas, secrets, nodes and runtime classes."""
+"""Warnings about quotas, Secrets, nodes, RuntimeClasses and other kinds."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.warnings.found import Found, Object
 
 
 def of_quota(quota: Object, found: Found) -> None:
-    """More may be requested than the limits allow."""
+    """Warn if a quota's requests exceed its limits."""
     hard = (quota.get("spec") or {}).get("hard") or {}
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
         asked, most = f"requests.{name}", f"limits.{name}"
@@ -29,7 +29,7 @@ def of_quota(quota: Object, found: Found) -> None:
 
 
 def of_secret(secret: Object, found: Found) -> None:
-    """A certificate is of no use without its key."""
+    """Warn if a TLS Secret's certificate and key do not match."""
     if secret.get("type") != "kubernetes.io/tls":
         return
     data = secret.get("data") or {}
@@ -49,7 +49,7 @@ def of_secret(secret: Object, found: Found) -> None:
 
 
 def of_registration(obj: Object, found: Found) -> None:
-    """Names that are kept for what a server reads from files."""
+    """Warn about names that are reserved for static admission configuration."""
     name = obj["metadata"].get("name") or ""
     if name.endswith(STATIC):
         detail = "are reserved for static manifest-based configurations and cannot be managed via"
@@ -60,7 +60,7 @@ STATIC = ".static.k8s.io"
 
 
 def of_node(node: Object, found: Found) -> None:
-    """Fields that nothing uses."""
+    """Warn about unused fields."""
     spec = node.get("spec") or {}
     if spec.get("configSource") is not None:
         found.append("spec.configSource: the feature is removed")
@@ -71,14 +71,14 @@ def of_node(node: Object, found: Found) -> None:
 
 
 def of_runtime_class(class_: Object, found: Found) -> None:
-    """Old labels."""
+    """Warn about deprecated node labels."""
     for key in (class_.get("scheduling") or {}).get("nodeSelector") or ():
         if key in node_labels.DEPRECATED:
             found.add("scheduling.nodeSelector", node_labels.DEPRECATED[key])
 
 
 def of_devices(slice_: Object, found: Found) -> None:
-    """A driver's name in capitals."""
+    """Warn about uppercase letters in the driver name."""
     name = (slice_.get("spec") or {}).get("driver") or ""
     if name != name.lower():
         text = f'driver names should be lowercase; "{name}" contains uppercase characters'

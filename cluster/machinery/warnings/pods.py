@@ -1,4 +1,4 @@
-"""Pods, alone and in templates."""
+"""Warnings about pods and pod templates."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ _NO_POD = "a null labelSelector results in matching no pod"
 
 
 def of_pod(pod: Object, found: Found) -> None:
-    """A pod itself."""
+    """Add the warnings of a pod."""
     _pod(pod, "", found)
 
 
 def of_template_at(path: str) -> Callable[[Object, Found], None]:
-    """Of the template that objects of a kind have at this path."""
+    """Return the check for kinds that have a pod template at this path."""
 
     def of(obj: Object, found: Found) -> None:
         template = obj
@@ -49,7 +49,7 @@ def of_template_at(path: str) -> Callable[[Object, Found], None]:
 
 
 def _pod(pod: Object, head: str, found: Found) -> None:
-    """`head`: what stands before `spec` and `metadata` in paths."""
+    """Add the warnings of a pod or a template. `head` is the prefix of its field paths."""
     spec, path = pod.get("spec") or {}, f"{head}spec"
     _places(spec, path, found)
     annotations = (pod.get("metadata") or {}).get("annotations")
@@ -124,8 +124,9 @@ def _annotations(
 
 
 def _has_field(annotated: str, context: Object, spec: Object, in_template: bool) -> bool:
-    """Whether a field says what the annotation does. In a pod, that of the container may have been
-    made from the annotation.
+    """Return whether a field replaces the AppArmor annotation.
+
+    In a pod, the container's field may itself have been derived from the annotation.
     """
     profile, own = app_armor(annotated), context.get("appArmorProfile")
     if own and (in_template or own != profile):

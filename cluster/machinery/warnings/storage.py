@@ -1,4 +1,4 @@
-"""Volumes, claims and classes, and the stateful sets that make claims."""
+"""Warnings about volumes, claims, StorageClasses and StatefulSets' claim templates."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from cluster.machinery.warnings.found import Found, Object
 _CLASS = "volume.beta.kubernetes.io/storage-class"
 _OPTIONS = "volume.beta.kubernetes.io/mount-options"
 _SILENT = ("flocker", "quobyte")
-"""Gone as well, but only pods are warned of them."""
+"""Removed plugins that cause a warning only in pods."""
 _template = pods.of_template_at("spec.template")
 
 
 def of_stateful_set(obj: Object, found: Found) -> None:
-    """Its template and its claims."""
+    """Check the pod template and the claim templates."""
     _template(obj, found)
     for at, claim in enumerate((obj.get("spec") or {}).get("volumeClaimTemplates") or ()):
         volumes.claim_spec(claim.get("spec") or {}, f"spec.volumeClaimTemplates[{at}]", found)
@@ -25,14 +25,14 @@ def _annotation(obj: Object, key: str, text: str, found: Found) -> None:
 
 
 def of_claim(claim: Object, found: Found) -> None:
-    """An old annotation, and parts of bytes."""
+    """Warn about the deprecated class annotation and fractional bytes."""
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
     _annotation(claim, _CLASS, text, found)
     volumes.claim_spec(claim.get("spec") or {}, "spec", found)
 
 
 def of_volume(volume: Object, found: Found) -> None:
-    """Old annotations, policies, labels and kinds."""
+    """Warn about deprecated annotations, policies, labels and sources."""
     spec = volume.get("spec") or {}
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
     _annotation(volume, _CLASS, text, found)
@@ -48,7 +48,7 @@ def of_volume(volume: Object, found: Found) -> None:
 
 
 def of_class(class_: Object, found: Found) -> None:
-    """Old labels."""
+    """Warn about deprecated node labels."""
     for at, term in enumerate(class_.get("allowedTopologies") or ()):
         for index, entry in enumerate(term.get("matchLabelExpressions") or ()):
             if entry.get("key") in node_labels.DEPRECATED:
@@ -57,7 +57,7 @@ def of_class(class_: Object, found: Found) -> None:
 
 
 def of_capacity(capacity: Object, found: Found) -> None:
-    """Old labels."""
+    """Warn about deprecated node labels."""
     topology = capacity.get("nodeTopology") or {}
     node_labels.in_term(topology, "nodeTopology", found)
     for key in topology.get("matchLabels") or ():
@@ -66,7 +66,7 @@ def of_capacity(capacity: Object, found: Found) -> None:
 
 
 def of_driver(driver: Object, found: Found) -> None:
-    """Tokens that end up in logs."""
+    """Warn that tokens in volume attributes may be logged."""
     spec = driver.get("spec") or {}
     if spec.get("tokenRequests") and spec.get("serviceAccountTokenInSecrets") is None:
         found.append(

@@ -1,4 +1,4 @@
-"""Volumes of pods: kinds that are gone, and files that would lie on one another."""
+"""Warnings about a pod's volumes: removed plugins and overlapping files."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ GONE = {
 }
 _SHOWN = {"storageos": "storageOS"}
 _File = tuple[str, str]
-"""A path in a volume, and which source has it."""
+"""A path in a volume, and the source that provides it."""
 
 
 def validate(volumes: list[Object], path: str, found: Found) -> None:
-    """Of a pod's spec."""
+    """Check the volumes of a pod spec."""
     for at, volume in enumerate(volumes):
         own, name = f"{path}[{at}]", volume.get("name") or ""
         of_source(volume, own, found)
@@ -39,20 +39,20 @@ def validate(volumes: list[Object], path: str, found: Found) -> None:
 
 
 def of_source(source: Object, path: str, found: Found) -> None:
-    """Kinds of volumes that Kubernetes has no more."""
+    """Warn about volume plugins that Kubernetes has removed."""
     for name in source.keys() & GONE.keys():
         found.add(f"{path}.{_SHOWN.get(name, name)}", GONE[name])
 
 
 def claim_spec(spec: Object, path: str, found: Found) -> None:
-    """Of a claim, or a template of one."""
+    """Check the spec of a claim or a claim template."""
     for part in ("requests", "limits"):
         amounts = (spec.get("resources") or {}).get(part)
         found.fraction(amounts, "storage", f"{path}.resources.{part}")
 
 
 def _files(volume: Object) -> Iterator[tuple[str, list[_File]]]:
-    """Of each source that names its files: what a warning calls it, and the files."""
+    """Yield each source's name for warnings, with the files that it lists."""
     for name, title, key in (
         ("configMap", "ConfigMap", "name"),
         ("secret", "Secret", "secretName"),
@@ -80,7 +80,7 @@ def _projected(source: Object) -> Iterator[_File]:
 
 
 def _overlaps(files: list[_File]) -> Iterator[str]:
-    """One is the other, or lies below it: both have the same first folder."""
+    """Yield a warning for each path that equals or contains another."""
     if len({path.partition("/")[0] for path, _ in files}) == len(files):
         return
     before: list[_File] = []

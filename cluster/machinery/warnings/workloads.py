@@ -1,4 +1,4 @@
-"""Jobs with more indexes than a status holds, and stateful sets that forget nothing."""
+"""Warnings about Jobs with very many indexes and StatefulSets with unlimited history."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ MANY_COMPLETIONS, MANY_AT_ONCE = 100_000, 10_000
 
 
 def of_job_at(path: str) -> Callable[[Object, Found], None]:
-    """Of the spec that objects of a kind have at this path."""
+    """Return the check for kinds that have a Job spec at this path."""
     of_template = pods.of_template_at(f"{path}.template")
 
     def of(obj: Object, found: Found) -> None:
@@ -32,7 +32,7 @@ def of_job_at(path: str) -> Callable[[Object, Found], None]:
 
 
 def of_stateful_set(obj: Object, found: Found) -> None:
-    """Its template, its claims, and how many of its revisions stay."""
+    """Check the templates and the revision history limit."""
     storage.of_stateful_set(obj, found)
     if ((obj.get("spec") or {}).get("revisionHistoryLimit") or 0) < 0:
         found.add(

@@ -1,7 +1,7 @@
-"""Values that stand encrypted in the store, as an EncryptionConfiguration says (upstream's form).
+"""Encryption at rest, configured by an EncryptionConfiguration, in upstream's format.
 
-Belongs here: ciphers, which key suits which value, and the store that hides both. Nothing else
-of the server knows about it.
+This package has the ciphers, the selection of keys, and a store wrapper that hides both from the
+rest of the server.
 """
 
 from cluster.storage.encryption.config import load

@@ -17,7 +17,7 @@ KIND, API_VERSION = "EncryptionConfiguration", "apiserver.config.k8s.io/v1"
 _PROVIDER = {"identity": object, "*": {"keys": [{"secret": str}]}}
 FIELDS = {"resources": [{"resources": [str], "providers": [_PROVIDER]}]}
 Providers = tuple[Provider, ...]
-"""The first writes, all read."""
+"""The first provider encrypts. All of them can decrypt."""
 
 if TYPE_CHECKING:
     from cluster.storage.encryption.kms import Kms
@@ -53,11 +53,11 @@ class Rules:
 
     @property
     def problem(self) -> str:
-        """What is wrong with those that are asked; "" if nothing is."""
+        """The errors of the KMS plugins, or an empty string."""
         return "; ".join(filter(None, (provider.problem for provider in self.remote)))
 
     def of(self, key: bytes) -> Providers | None:
-        """None for values that stand as they are."""
+        """Return a key's providers, or None if its value is not encrypted."""
         parts = key.split(b"/", 4)
         if len(parts) < 4 or parts[1] != b"registry":
             return None
@@ -81,7 +81,7 @@ class Rules:
 
 
 def load(path: str, seams: Seams) -> Rules:
-    """From a file. Raises OSError, and ValueError for what is none."""
+    """Load a file. Raises OSError, or ValueError if it is invalid."""
     return parse(Path(path).read_bytes(), path, seams)
 
 
@@ -115,7 +115,7 @@ def _providers(entry: Mapping[str, Any], seams: Seams) -> list[Provider]:
 
 
 def document(kind: str, name: str, secret: bytes, plurals: Sequence[str]) -> str:
-    """A configuration with one key, which leaves what stood plain before readable."""
+    """Return a configuration with one key that can still read unencrypted values."""
     key = {"name": name, "secret": base64.b64encode(secret).decode()}
     providers: list[Any] = [{kind: {"keys": [key]}}, {"identity": {}}]
     entry = {"resources": list(plurals), "providers": providers}

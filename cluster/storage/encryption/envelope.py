@@ -1,8 +1,8 @@
-"""Envelope encryption as upstream's KMS v2 has it: one seed from outside, a key a value (pure).
+"""Envelope encryption in the format of upstream's KMS v2 (pure).
 
-What is stored: `k8s:enc:kms:v2:NAME:` and an EncryptedObject, which names the seed as the plugin
-has encrypted it. From the seed, HKDF-SHA256 (RFC 5869, expand only) makes the key of a value with
-32 random bytes as info; the value is info, nonce and ciphertext of AES-GCM.
+The stored value is `k8s:enc:kms:v2:NAME:` followed by an EncryptedObject, which contains a seed
+that the plugin has encrypted. HKDF-SHA256 (RFC 5869, expand only) derives a key for each value from
+the seed, with 32 random bytes as info. The data is the info, the nonce and the AES-GCM ciphertext.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ AES_GCM_KEY, HKDF_SEED = 0, 1
 
 @dataclass(frozen=True)
 class Source:
-    """A seed as it stands beside a value: only the plugin can read it."""
+    """An encrypted seed as it is stored with a value. Only the plugin can decrypt it."""
 
     encrypted: bytes
     key_id: str
@@ -35,14 +35,14 @@ class Source:
 
 @dataclass(frozen=True)
 class Seed:
-    """A seed that the plugin has opened, or that it has just closed."""
+    """A seed in both its encrypted and its plain form."""
 
     source: Source
     secret: bytes = field(repr=False)
 
 
 def source_of(sealed: bytes) -> tuple[Source, bytes]:
-    """(whose seed it needs, the encrypted value). Raises Undecryptable."""
+    """Return the encrypted seed and the encrypted data of a value. Raises Undecryptable."""
     found = EncryptedObject()
     try:
         found.ParseFromString(sealed)
@@ -70,7 +70,7 @@ def seal(seed: Seed, key: bytes, plain: bytes, random: RandomBytes) -> bytes:
 
 
 def open_(seed: Seed, key: bytes, data: bytes) -> bytes:
-    """The plain value of what `source_of` gave. Raises Undecryptable."""
+    """Decrypt the data that `source_of` returned. Raises Undecryptable."""
     secret = seed.secret
     if seed.source.kind == HKDF_SEED:
         secret, data = _derived(secret, data[:INFO_BYTES]), data[INFO_BYTES:]

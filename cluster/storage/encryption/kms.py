@@ -1,8 +1,8 @@
-"""The provider `kms` (version 2): seeds that a plugin behind a Unix socket encrypts.
+"""The `kms` provider (v2), whose seeds are encrypted by a plugin on a Unix socket.
 
-One seed writes until the plugin tells another key id; seeds that have been read are remembered, so
-the plugin is asked once a seed and once a minute how it is, never once a value. If it does not
-answer for WRITABLE_S nothing more is written with its key, for it may have been taken away.
+One seed is used for writing until the plugin reports another key ID. Decrypted seeds are cached, so
+the plugin is called once per seed and for a status check every minute, never per value. If it does
+not respond for WRITABLE_S, writes stop, because its key may have been revoked.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ TIMEOUT_S = 3.0
 HEALTHY_PROBE_S, FAILING_PROBE_S, WRITABLE_S = 60.0, 10.0, 180.0
 REMEMBERED = 1000
 MAX_BYTES = 1024
-"""Of a key id and of an encrypted seed, as upstream."""
+"""Upstream's size limit for a key ID and for an encrypted seed."""
 
 
 class KmsError(Exception):
-    """The plugin does not answer, or answers what cannot be."""
+    """The plugin did not respond, or its response is invalid."""
 
 
 class Plugin:
@@ -49,7 +49,7 @@ class Plugin:
         await self._channel.close()
 
     async def status(self) -> str:
-        """The id of the key that encrypts now."""
+        """Return the ID of the current key."""
         answer = await self._call("Status", kms_pb2.StatusRequest(), kms_pb2.StatusResponse)
         if answer.version not in ("v2", "v2beta1"):
             raise KmsError(f"the plugin speaks version {answer.version!r}, not v2")
@@ -88,7 +88,7 @@ class Plugin:
 
 
 class Kms:
-    """A provider; `start` before anything is written or read."""
+    """A KMS provider. Call `start` before reading or writing."""
 
     def __init__(self, name: str, plugin: Plugin, seams: Seams) -> None:
         self.prefix = START + f"kms:v2:{name}:".encode()
@@ -102,7 +102,7 @@ class Kms:
         self.problem = "not asked yet"
 
     async def start(self) -> None:
-        """Learn the key that writes; a plugin that is not there yet is asked again and again."""
+        """Get the current key, and keep probing the plugin in the background."""
         await self._probe()
         self._tasks.keep("kms probe", self._run)
 
@@ -116,7 +116,7 @@ class Kms:
             await self._probe()
 
     async def _probe(self) -> None:
-        """Ask how the plugin is, and have a new seed encrypted when its key has changed."""
+        """Check the plugin's status, and encrypt a new seed if its key has changed."""
         try:
             key_id = await self._plugin.status()
             if self._writing is None or self._writing.source.key_id != key_id:
@@ -140,7 +140,7 @@ class Kms:
     # -- as a provider -----------------------------------------------------------------------
 
     def seal(self, key: bytes, plain: bytes) -> bytes:
-        """Raises Unavailable while the plugin has not answered for too long."""
+        """Encrypt a value. Raises Unavailable if the plugin has not responded for too long."""
         if self._writing is None or self._clock.now() > self._good_until_s:
             raise Unavailable(f"the KMS plugin does not answer: {self.problem}")
         return self.prefix + envelope.seal(self._writing, key, plain, self._random)
@@ -150,12 +150,12 @@ class Kms:
         return envelope.open_(self._known[source], key, data)
 
     def is_current(self, sealed: bytes) -> bool:
-        """Whether the value stands under the seed that writes now."""
+        """Return whether the value is encrypted with the current seed."""
         source, _ = envelope.source_of(sealed[len(self.prefix) :])
         return self._writing is not None and source == self._writing.source
 
     def lacks(self, sealed: bytes) -> Source | None:
-        """The source that has to be fetched before the value can be opened."""
+        """Return the seed that must be fetched before the value can be decrypted, if any."""
         source, _ = envelope.source_of(sealed[len(self.prefix) :])
         if source not in self._known:
             return source
@@ -163,7 +163,7 @@ class Kms:
         return None
 
     async def fetch(self, source: Source) -> None:
-        """Have a seed decrypted, once for all who wait. Raises Unavailable."""
+        """Decrypt a seed. Concurrent callers share one request. Raises Unavailable."""
         if source not in self._fetching:
             task = self._tasks.run("kms seed", self._fetch(source), expected=KmsError)
             self._fetching[source] = task
@@ -190,7 +190,7 @@ def _checked_id(key_id: str) -> str:
 
 
 def make(described: Mapping[str, Any], seams: Seams) -> Kms:
-    """From the `kms` of a configuration. Raises ValueError for one that cannot be used."""
+    """Build a provider from a `kms` section. Raises ValueError if it is invalid."""
     name, endpoint = str(described.get("name") or ""), str(described.get("endpoint") or "")
     if not name or ":" in name:
         raise ValueError(f"invalid KMS provider name {name!r}: it is required and has no colon")

@@ -1,7 +1,7 @@
-"""Ciphers by upstream's names and in its formats: k8s:enc:NAME:v1:KEY: and then the bytes.
+"""Ciphers with upstream's names and format: `k8s:enc:NAME:v1:KEY:` and the ciphertext.
 
-So a store can move between a kube-apiserver and this server with its keys. Every value is bound
-to its key in the store where the cipher can do that (aesgcm): it means nothing elsewhere.
+A store can therefore be moved between kube-apiserver and this server along with its keys. With
+aesgcm, each value is also bound to its key in the store.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ RandomBytes = Callable[[int], bytes]
 
 
 class Undecryptable(Exception):
-    """The value is not of this key, or not as it was written."""
+    """The value was encrypted with another key, or it is corrupt."""
 
 
 class Provider(Protocol):
@@ -103,7 +103,7 @@ class AesCbc:
 
 @dataclass(frozen=True)
 class SecretBox:
-    """NaCl's XSalsa20 and Poly1305. Nonces are long enough to be random for ever."""
+    """NaCl's XSalsa20 and Poly1305. Its nonces are long enough to be chosen at random."""
 
     prefix: bytes
     box: nacl.secret.SecretBox

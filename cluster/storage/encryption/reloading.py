@@ -1,7 +1,7 @@
-"""Follows the file of an EncryptionConfiguration: what it says comes into use by itself.
+"""Reloads an EncryptionConfiguration when its file changes. An invalid file is ignored.
 
-Order of a change of keys: the new key second everywhere, then first everywhere, then every object
-written anew, then the old key gone. A file that cannot be used changes nothing.
+To rotate keys: add the new key second on every server, then move it first on every server, rewrite
+every object, and remove the old key.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from cluster.storage.encryption import config
 from cluster.storage.encryption.store import EncryptedStore
 
 GRACE_S = 10.0
-"""How long what reads are under way may still use plugins that were left."""
+"""How long reads in progress can still use the plugins of the previous configuration."""
 
 
 def following(store: EncryptedStore, path: str, seams: Seams, interval_s: float) -> FollowedFile:
-    """Of one store, whose rules are those of the file now."""
+    """Return the watcher that applies the file's changes to the store."""
 
     async def use(text: bytes) -> None:
         rules = config.parse(text, path, seams)

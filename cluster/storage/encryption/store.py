@@ -27,18 +27,18 @@ log = logging.getLogger(__name__)
 
 
 class Stale(bytes):
-    """The plain value of what stands there under another key than the one that writes now."""
+    """A decrypted value that was not encrypted with the current write key."""
 
 
 class EncryptedStore:
-    """The calls of `Store` that the storage layer makes; every other one goes through as it is.
+    """Wraps the `Store` methods that the storage layer uses. Other methods pass through.
 
-    A value that no key opens is left out of answers, and logged: it stays in the store, and one
-    of them does not keep the server from serving all others.
+    A value that no key can decrypt is logged and omitted from responses. It stays in the store, and
+    does not prevent the server from serving other objects.
     """
 
     def __init__(self, store: Store, rules: Rules) -> None:
-        """`rules` are started, and may be exchanged at any time."""
+        """`rules` must already be started. They can be replaced at any time."""
         self._store, self.rules = store, rules
         self._told: set[bytes] = set()
 
@@ -61,7 +61,7 @@ class EncryptedStore:
         try:
             for response in result.responses:
                 await self._fetch(response.kvs if isinstance(response, RangeResult) else ())
-        except Unavailable as error:  # what is written is written
+        except Unavailable as error:  # the write has already taken effect
             raise UnknownOutcome(str(error)) from error
         return result._replace(responses=[self._opened_result(r) for r in result.responses])
 
@@ -88,7 +88,7 @@ class EncryptedStore:
     # -- out ---------------------------------------------------------------------------------
 
     async def _fetch(self, found: Iterable[KeyValue]) -> None:
-        """What has to be asked for before these can be opened. Raises Unavailable."""
+        """Fetch the KMS seeds that these values need. Raises Unavailable."""
         if not self.rules.remote:
             return
         for kv in found:

@@ -1,6 +1,6 @@
-"""The functions: those of the language, and those that Kubernetes adds.
+"""The standard CEL functions and the Kubernetes extensions.
 
-Belongs here: one module a library, each a list of declarations. What they do is pure.
+Each module lists the declarations of one library. All functions are pure.
 """
 
 from cluster.machinery.cel.functions import Library

@@ -1,6 +1,6 @@
-"""Asking whether somebody may do something (Kubernetes's authorizer library).
+"""The Kubernetes authorizer library.
 
-Whoever evaluates an expression injects an `Authorizer` whose `decide` answers at once.
+The caller provides an `Authorizer` whose `decide` does not block.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 from cluster.machinery.cel.functions import Overload, declare
 
 CHECK_COST = 350_000.0
-"""As upstream: two or three checks are all that an expression can afford."""
+"""Upstream's cost, which limits an expression to two or three checks."""
 
 
 @dataclass(frozen=True)
@@ -26,7 +26,7 @@ class Decision:
 
 @dataclass(frozen=True)
 class Query:
-    """What is asked: a path, or a resource."""
+    """An authorization check for a path or a resource."""
 
     verb: str = ""
     path: str = ""
@@ -38,7 +38,7 @@ class Query:
     field_selector: str = ""
     label_selector: str = ""
     service_account: tuple[str, str] = ("", "")
-    """(namespace, name) of whom it is asked about, if not about who sent the request."""
+    """(namespace, name) of the service account to check, instead of the requesting user."""
 
 
 Decide = Callable[[Query], Decision]

@@ -1,4 +1,4 @@
-"""From one type to another; what does not fit is an error."""
+"""Type conversions. A value that is out of range is an error."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _text_to_bool(text: str) -> bool:
 
 
 def double_text(value: float) -> str:
-    """As Go's strconv writes a float64 in its shortest form."""
+    """Format a float64 in its shortest form, like Go's strconv."""
     if math.isnan(value):
         return "NaN"
     if math.isinf(value):

@@ -22,7 +22,7 @@ class Format:
 
 
 def _prefix(check: Check) -> Check:
-    """A name may end in a dash where a generated suffix follows."""
+    """Adapt a check to prefixes, which may end in a dash because a generated suffix follows."""
 
     def masked(text: str) -> list[str]:
         return check(text[:-1] + "a" if text.endswith("-") else text)

@@ -23,7 +23,7 @@ from cluster.machinery.cel.values import (
 
 
 def _divide(a: int, b: int) -> int:
-    """Towards zero, as Go."""
+    """Divide and truncate towards zero, like Go."""
     if b == 0:
         raise EvaluationError("division by zero")
     quotient = abs(a) // abs(b)
@@ -52,7 +52,7 @@ def _divide_doubles(a: float, b: float) -> float:
 
 
 def add_lists(a: list[Any], b: list[Any]) -> list[Any]:
-    """Sets are united; items of a map list take the place of those with their keys."""
+    """Concatenate lists. Sets are united, and items of a map list replace those with equal keys."""
     if isinstance(a, SetList):
         walk = Walk()
         known = set(map(walk.fingerprint, a))
@@ -83,7 +83,7 @@ def index_map(pairs: dict[Any, Any], key: Any) -> Any:
 
 
 def optional_index(value: Any, key: Any) -> OptionalValue:
-    """`a[?b]`: absent where `a[b]` would fail, and through an absent `a`."""
+    """Evaluate `a[?b]`. The result is absent if `a` is absent or `a[b]` would fail."""
     if isinstance(value, OptionalValue):
         if not value.present:
             return NONE

@@ -1,4 +1,4 @@
-"""Optional values: what may be absent without being an error."""
+"""Optional values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _of_non_zero(value: Any) -> OptionalValue:
 
 
 def is_zero(value: Any) -> bool:
-    """The value that a field of its type has when nobody has set it."""
+    """Return whether this is the zero value of its type."""
     if isinstance(value, Duration | Timestamp):
         return value.ns == 0
     return value is None or value is False or value in (0, "", b"", [], {})

@@ -13,7 +13,7 @@ from cluster.machinery.cel.values import MAX_INT, MIN_INT
 
 @dataclass(frozen=True)
 class Quantity:
-    """In nano units."""
+    """A quantity in nano units."""
 
     nano: int
     type_name = "kubernetes.Quantity"

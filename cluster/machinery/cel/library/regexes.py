@@ -1,4 +1,4 @@
-"""Finding what a pattern matches (Kubernetes's regex library)."""
+"""The Kubernetes regex library."""
 
 from __future__ import annotations
 

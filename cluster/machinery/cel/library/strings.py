@@ -1,4 +1,4 @@
-"""The strings extension (cel-go's ext.Strings, version 2): places count code points."""
+"""The strings extension (cel-go's ext.Strings, version 2). Indexes count code points."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SPACES = (
 
 
 class Room:
-    """How long a text may become: the costs count arguments, not what they share."""
+    """Limits the size of a result. The cost model does not count values that are shared."""
 
     def __init__(self) -> None:
         self._left, self._parts = MAX_TEXT, MAX_PARTS
@@ -43,7 +43,7 @@ class Room:
             raise EvaluationError(f"the text is longer than {MAX_TEXT} characters")
 
     def part(self) -> None:
-        """One more item or pair is shown."""
+        """Count one more formatted item or entry."""
         self._parts -= 1
         if self._parts < 0:
             raise EvaluationError(f"more than {MAX_PARTS} values to format")
@@ -108,7 +108,7 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 
 
 def quote(text: str) -> str:
-    """In quotes, with the escapes of CEL."""
+    """Quote a string with CEL's escapes."""
     special = {"\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t",
                "\v": "\\v", "\\": "\\\\", '"': '\\"'}  # fmt: skip
     return '"' + "".join(special.get(c, c) for c in text) + '"'
@@ -276,7 +276,7 @@ def _replaced(sizes: Any) -> float:
 
 
 def _twice(sizes: Any) -> float:
-    """Once to read, once to write."""
+    """Return the cost of reading and writing the string once each."""
     return float(2 * math.ceil(sizes[0] * TRAVERSAL))
 
 

@@ -1,4 +1,4 @@
-"""What the language itself does with strings and bytes, and sizes."""
+"""The standard functions for strings and bytes, and `size`."""
 
 from __future__ import annotations
 

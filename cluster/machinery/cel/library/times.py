@@ -1,4 +1,4 @@
-"""Parts of timestamps and durations."""
+"""Accessors of timestamps and durations."""
 
 from __future__ import annotations
 

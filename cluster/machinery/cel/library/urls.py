@@ -21,7 +21,7 @@ class Url:
 
 
 def parse(text: str) -> Url:
-    """Go's url.ParseRequestURI: absolute, or a path from the root."""
+    """Parse an absolute URI or an absolute path, like Go's url.ParseRequestURI."""
     try:
         if not text or any(ord(c) < 0x20 or ord(c) == 0x7F or c == " " for c in text):
             raise ValueError("invalid control character in URL")

@@ -24,7 +24,7 @@ class Version:
     type_name = "kubernetes.Semver"
 
     def compare_to(self, other: Version) -> int:
-        """Precedence; what has a pre-release part comes before what has none."""
+        """Compare by precedence. A pre-release is lower than its release."""
         if self.numbers != other.numbers:
             return 1 if self.numbers > other.numbers else -1
         if not self.pre or not other.pre:
@@ -34,7 +34,7 @@ class Version:
 
 
 def _ranks(parts: tuple[str, ...]) -> list[tuple[int, int, str]]:
-    """Numbers come before words."""
+    """Return sort keys in which numeric identifiers are lower than alphanumeric ones."""
     return [(0, int(p), "") if p.isdigit() else (1, 0, p) for p in parts]
 
 
@@ -48,7 +48,7 @@ def parse(text: str, normalize: bool = False) -> Version:
 
 
 def _normalized(text: str) -> str:
-    """Without the v and leading zeros, with all three numbers."""
+    """Strip the `v` and leading zeros, and pad the version to three numbers."""
     text = text.removeprefix("v")
     core = re.match(r"[0-9.]*", text)
     assert core is not None
