@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-answers-lost}
 spec:
-  description: One in ten writes is carried out, but its client hears nothing of it.
+  description: One in ten writes succeeds, but its response is dropped.
   faults:
   - action: API
     target: {kind: api-server, percent: 100}

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-answers-slow}
 spec:
-  description: The scheduler waits half a second longer for every answer.
+  description: Every response to the scheduler is delayed by half a second.
   load: {pods: 4}
   objectives: {longestPodStart: 20s}
   faults:

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-credentials-refused}
 spec:
-  description: The controllers are refused for 15 s, as if their credentials had expired.
+  description: The controllers' requests are rejected for 15 s, as if their credentials had expired.
   load: {pods: 4}
   faults:
   - action: API

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-events-skipped}
 spec:
-  description: The controllers miss what happens within 5 s, and have to list again.
+  description: The controllers miss 5 s of watch events and must list again.
   load: {pods: 4}
   faults:
   - action: API

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-requests-refused}
 spec:
-  description: Every other request of the controllers is answered with 503 for 20 s.
+  description: Half of the controllers' requests fail with 503 for 20 s.
   load: {pods: 4}
   faults:
   - action: API

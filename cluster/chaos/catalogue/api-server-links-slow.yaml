@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-server-links-slow}
 spec:
-  description: An API server reaches the store 50 ms later each way.
+  description: An API server's connections to the store are delayed by 50 ms in each direction.
   faults:
   - action: Network
     target: {kind: api-server}

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-server-paused}
 spec:
-  description: An API server stands still for 8 s, again and again, so that clients go to another one.
+  description: An API server is repeatedly paused for 8 s, so that clients fail over to another.
   load: {clients: 16}
   faults:
   - action: Pause

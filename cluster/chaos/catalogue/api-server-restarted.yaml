@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-server-restarted}
 spec:
-  description: An API server is restarted in order every 15 s.
+  description: An API server is restarted gracefully every 15 s.
   load: {watchers: 8}
   faults:
   - action: Restart

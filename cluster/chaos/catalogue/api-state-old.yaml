@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-state-old}
 spec:
-  description: Two schedulers that take over, one after the other, see the same state of the past.
+  description: Two successive scheduler leaders start from the same stale state.
   load: {pods: 4}
   faults:
   - action: Kill

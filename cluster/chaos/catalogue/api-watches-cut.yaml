@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-watches-cut}
 spec:
-  description: All watches end every 10 s.
+  description: All watches are closed every 10 s.
   load: {pods: 4}
   faults:
   - action: API

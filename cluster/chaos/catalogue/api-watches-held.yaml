@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: api-watches-held}
 spec:
-  description: The scheduler hears of no change for 10 s, again and again.
+  description: The scheduler's watch events are repeatedly withheld for 10 s.
   load: {pods: 4}
   faults:
   - action: API

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: controller-manager-leader-paused}
 spec:
-  description: The active controller manager stands still for 10 s, and finds another one leading.
+  description: The active controller manager is paused for 10 s and loses its leadership.
   load: {pods: 4}
   faults:
   - action: Pause

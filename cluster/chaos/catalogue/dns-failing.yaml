@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: dns-failing}
 spec:
-  description: Pods cannot look up names of Services for 20 s.
+  description: Pods cannot resolve Service names for 20 s.
   load: {pods: 4}
   faults:
   - action: DNS

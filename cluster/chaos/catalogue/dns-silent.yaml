@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: dns-silent}
 spec:
-  description: Every other DNS query of pods gets no answer for 20 s.
+  description: Half of the pods' DNS queries get no response for 20 s.
   load: {pods: 4}
   faults:
   - action: DNS

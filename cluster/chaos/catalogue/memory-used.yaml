@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: memory-used}
 spec:
-  description: A process beside the cluster uses 1 GiB for 20 s.
+  description: A process on the cluster's host uses 1 GiB for 20 s.
   load: {pods: 4}
   faults:
   - action: Memory

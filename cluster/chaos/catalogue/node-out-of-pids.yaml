@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: node-out-of-pids}
 spec:
-  description: The pods of all nodes can start no more processes and threads for 15 s.
+  description: The pods of all nodes cannot start processes or threads for 15 s.
   load: {pods: 4}
   faults:
   - action: PIDs

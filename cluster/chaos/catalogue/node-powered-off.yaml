@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: node-powered-off}
 spec:
-  description: A node loses its power, with its pods, for 20 s.
+  description: A node and its pods lose power for 20 s.
   load: {pods: 4}
   faults:
   - action: PowerOff

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: pod-links-bad}
 spec:
-  description: Packets of the pods of a Service come late and out of order, and some are lost.
+  description: Packets of a Service's pods are delayed, reordered and dropped.
   load: {pods: 4}
   faults:
   - action: Network

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-disk-damaged}
 spec:
-  description: What the store's leader writes to its disk for 5 s has wrong bits.
+  description: The disk writes of the store's leader are corrupted for 5 s.
   faults:
   - action: Disk
     target: {kind: store, leader: true}

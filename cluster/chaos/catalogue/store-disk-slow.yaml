@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-disk-slow}
 spec:
-  description: The disk of the store's leader takes 100 ms longer to make data durable.
+  description: Every fsync of the store's leader takes 100 ms longer.
   faults:
   - action: Disk
     target: {kind: store, leader: true}

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-leader-cut-off}
 spec:
-  description: The store's leader cannot reach the others, nor they it, for 8 s.
+  description: The store's leader is cut off from the other members for 8 s.
   faults:
   - action: Partition
     target: {kind: store, leader: true}

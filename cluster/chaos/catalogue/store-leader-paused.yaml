@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-leader-paused}
 spec:
-  description: The store's leader stands still for 4 s, again and again.
+  description: The store's leader is repeatedly paused for 4 s.
   faults:
   - action: Pause
     target: {kind: store, leader: true}

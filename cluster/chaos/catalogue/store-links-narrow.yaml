@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-links-narrow}
 spec:
-  description: Links of the store's leader carry 50 KiB/s each way.
+  description: The links of the store's leader are limited to 50 KiB/s in each direction.
   faults:
   - action: Network
     target: {kind: store, leader: true}

@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-member-away}
 spec:
-  description: A member of the store is away for 20 s.
+  description: A member of the store is down for 20 s.
   objectives: {longestWriteOutage: 15s}
   faults:
   - action: Kill

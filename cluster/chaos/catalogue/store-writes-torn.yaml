@@ -2,7 +2,7 @@ apiVersion: chaos.raykube.dev/v1alpha1
 kind: Experiment
 metadata: {name: store-writes-torn}
 spec:
-  description: All members of the store end in the middle of a write, every 20 s.
+  description: All members of the store crash in the middle of a write every 20 s.
   faults:
   - action: Disk
     target: {kind: store, percent: 100}
