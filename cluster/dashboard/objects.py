@@ -132,6 +132,8 @@ def _pod_causes(obj: Object) -> Iterator[str]:
     yield status.get("message", "")
     if meta.condition_is(obj, "PodScheduled", "False"):
         yield (meta.condition(obj, "PodScheduled") or {}).get("message", "")
+    if not obj["spec"].get("nodeName"):
+        yield f'waiting for the scheduler "{obj["spec"].get("schedulerName", "default-scheduler")}"'
     for container in containers(obj):
         state = container.get("state") or {}
         last = state.get("terminated") or (container.get("lastState") or {}).get("terminated") or {}

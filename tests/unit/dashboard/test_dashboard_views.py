@@ -111,13 +111,19 @@ def test_a_fault_in_many_components_is_one_problem(state: State) -> None:
     assert "and 19 more" in page
 
 
+def test_a_pod_that_no_scheduler_has_tried_names_its_scheduler() -> None:
+    spec = {"containers": [{"name": "main"}], "schedulerName": "typo"}
+    found = objects.pod({"metadata": {"name": "web", **CREATED}, "spec": spec})
+    assert found.cause == 'waiting for the scheduler "typo"'
+
+
 def test_the_cause_of_a_crash_loop_is_the_exit_and_not_the_back_off() -> None:
     container = {
         "name": "main",
         "state": {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 10s"}},
         "lastState": {"terminated": {"exitCode": 137, "reason": "OOMKilled"}},
     }
-    found = pod("web", {"phase": "Running", "containerStatuses": [container]})
+    found = pod("web", {"phase": "Running", "containerStatuses": [container]}, node="node-0")
     assert (found.status, found.healthy) == ("CrashLoopBackOff", False)
     assert found.cause == "container main: exited with code 137 (OOMKilled)"
 
