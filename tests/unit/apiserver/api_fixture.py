@@ -31,7 +31,7 @@ SERVICE_CIDR = "127.99.0.0/16"
 
 
 class Authority:
-    """A certificate authority in a folder."""
+    """A CA that keeps its files in a directory."""
 
     def __init__(self, folder: Path, name: str = "test-ca") -> None:
         self._folder = folder
@@ -43,8 +43,10 @@ class Authority:
     def issue(
         self, name: str, groups: list[str] | None = None, server: bool = False, dns: str = ""
     ) -> dict[str, str]:
-        """Paths of ca, cert and key for a user with these groups, or for a server (`dns`: its name
-        beside its address)."""
+        """Issue a client or server certificate, and return the paths of ca, cert and key.
+
+        `dns` is a server's host name, in addition to its address.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         names = ["127.0.0.1", *filter(None, [dns])] if server else []
         certificate = self._sign(_name(name, groups or []), key.public_key(), False, names)
@@ -118,7 +120,7 @@ class RunningApi:
         self._kubelet_tls = self.authority.issue("kubelet-client", ["system:masters"])
         self.port = 0
         self._connections: dict[str, urllib3.HTTPSConnectionPool] = {}
-        """By the certificate that they show."""
+        """Connection pools by client certificate."""
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
@@ -187,7 +189,7 @@ class RunningApi:
         return str(path)
 
     def kubeconfig_for(self, name: str, groups: list[str] | None = None) -> str:
-        """A kubeconfig of another user."""
+        """Write a kubeconfig for another user."""
         user = self.authority.issue(name, groups)
         return self._write_kubeconfig(user, f"kubeconfig-{name.replace(':', '-')}")
 
@@ -204,7 +206,7 @@ class RunningApi:
     def kubectl(
         self, *args: str, stdin: str | None = None, ok: bool = True, kubeconfig: str = ""
     ) -> str:
-        """What kubectl prints; with ok=False what it says when it fails, as it must."""
+        """Return kubectl's output. With ok=False, require a failure and return its error."""
         result = subprocess.run(
             self.command(*args, kubeconfig=kubeconfig),
             input=stdin,
@@ -239,7 +241,7 @@ class RunningApi:
         return answer.status, _lower(answer.headers), answer.data
 
     def _connected(self, user: dict[str, str] | None) -> urllib3.HTTPSConnectionPool:
-        """Connections are kept: a new one costs ten times what a request does."""
+        """Return a pooled connection, because a handshake costs ten times as much as a request."""
         shown = user["cert"] if user else ""
         if shown not in self._connections:
             self._connections[shown] = urllib3.HTTPSConnectionPool(

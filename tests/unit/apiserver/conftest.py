@@ -1,4 +1,4 @@
-"""Makes `api_fixture` importable: with importmode=importlib a test folder is no package."""
+"""Makes `api_fixture` importable. With importmode=importlib, a test directory is not a package."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which plugins of admission run, how they are configured, and those that are off by default."""
+"""Enabling and configuring admission plugins, including those that are off by default."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is sent to a server behind ours: the request, and who it is from."""
+"""The request and the identity headers that an aggregated API server receives."""
 
 from __future__ import annotations
 

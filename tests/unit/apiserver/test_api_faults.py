@@ -1,4 +1,4 @@
-"""Faults that chosen clients of a running API server meet, and that no real one would exceed."""
+"""API faults affect only the selected clients, and stay within kube-apiserver's behaviour."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def fault(
 
 
 def play(api: RunningApi, work: Callable[[Client, Client], Awaitable[None]]) -> None:
-    """With a client that meets the faults, and one that does not."""
+    """Run `work` with one client that the faults affect, and one that they do not."""
 
     async def run() -> None:
         config = ClientConfig.from_kubeconfig(api.kubeconfig)
@@ -73,7 +73,7 @@ def names(page: dict[str, Any]) -> set[str]:
 
 @asynccontextmanager
 async def watching(client: Client, version: str) -> AsyncIterator[Callable[[], Awaitable[str]]]:
-    """Gives a function that returns the name in the next event, or "" at the end."""
+    """Yield a function that returns the next event's object name, or "" when the watch closes."""
     stream: Any = client.watch(MAPS, "default", resource_version=version)
 
     async def following() -> str:

@@ -1,4 +1,4 @@
-"""Admission webhooks, with a real HTTPS server that answers."""
+"""Admission webhooks, against a real HTTPS server."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def hooks(api: Any) -> Iterator[Any]:
 
 
 def register(api: Any, hooks: Any, kind: str, *paths: str, **more: Any) -> None:
-    """One configuration with a webhook a path."""
+    """Register one configuration with a webhook for each path."""
     webhooks = [
         {
             "name": f"{path}.example.com",
@@ -162,7 +162,7 @@ def test_a_webhook_that_does_not_answer_is_waited_for_as_long_as_it_says(
 
 
 def took_s(api: Any, what: str) -> float:
-    """All requests that create something together."""
+    """Return the total duration of all POST requests."""
     lines = api.raw("GET", "/metrics")[2].decode().splitlines()
     start = f'apiserver_{what}_duration_seconds_sum{{verb="POST"'
     return sum(float(line.split()[-1]) for line in lines if line.startswith(start))
@@ -254,7 +254,7 @@ def test_a_webhook_that_is_not_there_is_named_with_the_reason(api: Any, hooks: A
 def test_a_webhook_for_an_older_version_sees_and_changes_the_newer_one(
     api: Any, hooks: Any
 ) -> None:
-    """matchPolicy Equivalent, for a kind with two versions; Exact is not asked."""
+    """matchPolicy Equivalent converts between a kind's two versions. Exact is not called."""
     rule = {
         "operations": ["CREATE"],
         "apiGroups": ["autoscaling"],

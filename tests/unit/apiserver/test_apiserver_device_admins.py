@@ -1,4 +1,4 @@
-"""Claims of devices for administration, in namespaces that are and are not labelled for it."""
+"""Claims with adminAccess, in namespaces with and without the required label."""
 
 from __future__ import annotations
 

@@ -258,7 +258,7 @@ def test_an_idle_level_lends_its_seats_to_a_busy_one_and_gets_them_back(tmp_path
         assert more > busy.shape.nominal
         assert idle.shape.least <= less < idle.shape.nominal
         assert sum(level.limit or 0 for level in fairness.levels.values()) <= 600
-        assert busy.waiting < waited  # whom the borrowed seats let in
+        assert busy.waiting < waited  # the borrowed seats admitted some requests
         others = api.call(fill(idle, 100))
         assert idle.waiting > 0
         assert api.call(adjusted())[1] >= idle.shape.nominal > less

@@ -1,4 +1,4 @@
-"""LimitRanger, default classes, RuntimeClass, growing claims, certificate requests."""
+"""LimitRanger, default classes, RuntimeClass, claim expansion and certificate requests."""
 
 from __future__ import annotations
 

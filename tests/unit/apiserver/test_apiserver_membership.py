@@ -1,4 +1,4 @@
-"""Several API servers over one store: who is named as an endpoint, and what each sees."""
+"""Several API servers on one store: the published endpoints, and what each server sees."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def leases(store: MemoryStore, host: str) -> list[int]:
 
 
 async def _die(server: Any) -> None:
-    """Stop without saying goodbye."""
+    """Stop a server without releasing its lease."""
     server._membership._lease_id = 0
     await server.stop()
 
@@ -89,7 +89,7 @@ def test_servers_of_one_machine_share_the_control_plane_endpoint(tmp_path: Path)
 
 
 async def connections(config: ClientConfig, *servers: ApiServer) -> list[int]:
-    """How many of 40 each server gets, once all are answered."""
+    """Open 40 connections, and return how many each server received."""
     clients = [Client(config, system_seams(), "test") for _ in range(40)]
     answers = await asyncio.gather(*(client.raw("GET", "/readyz") for client in clients))
     assert {answer.status for answer in answers} == {200}

@@ -1,4 +1,4 @@
-"""What clients are told while the store is away, slow, or leaves a write's outcome open."""
+"""Responses while the store is down or slow, or a write's outcome is unknown."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 class FailingStore(MemoryStore):
-    """Raises `failure` instead of answering; `applies` writes before it says so."""
+    """Raises `failure` instead of responding. With `applies`, the write takes effect first."""
 
     failure: Exception | None = None
     applies = False

@@ -1,4 +1,4 @@
-"""What is passed on of a request and back of an answer, names of proxies, options of logs."""
+"""Proxied request and response headers, proxy names and log options."""
 
 from __future__ import annotations
 

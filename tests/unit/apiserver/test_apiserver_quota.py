@@ -1,4 +1,4 @@
-"""ResourceQuota, by the API, and with creators who race."""
+"""ResourceQuota through the API, including concurrent creates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How a server begins and ends beside others: nobody is told wrong things, nothing is cut off."""
+"""A server that starts or stops gives no wrong responses and interrupts no requests."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def test_readiness_fails_first(api: RunningApi) -> None:
 
 
 def test_a_server_goes_on_for_a_while_after_it_has_said_that_it_ends(tmp_path: Path) -> None:
-    """So that those who send clients to it have time to stop doing so."""
+    """The delay gives load balancers time to remove the server."""
     api = RunningApi(tmp_path, shutdown_delay_s=1.0)
     stopping = in_background(api.stop)
     while not api.server._leaving:
@@ -158,7 +158,7 @@ class SlowStore(MemoryStore):
 
 
 def test_a_server_that_knows_nothing_yet_says_so(tmp_path: Path) -> None:
-    """Without roles and definitions it would refuse what is allowed, and deny what exists."""
+    """Without roles and CRDs, it would reject allowed requests and report objects as missing."""
     api = RunningApi(tmp_path)
     api.json("POST", MAPS, {"metadata": {"name": "there"}})
     api.stop()
@@ -176,7 +176,7 @@ def test_a_server_that_knows_nothing_yet_says_so(tmp_path: Path) -> None:
         assert (status, headers["retry-after"]) == (503, "1"), path
         assert json.loads(body)["message"] == app._starting().message
     assert api.raw("GET", "/readyz")[0] == 500
-    if KUBECTL is not None:  # it comes again by itself
+    if KUBECTL is not None:  # kubectl retries by itself
         asked = subprocess.Popen(api.command("get", "configmap", "there"), stdout=subprocess.PIPE)
         with pytest.raises(subprocess.TimeoutExpired):
             asked.wait(1)

@@ -1,4 +1,4 @@
-"""No request takes longer than it may, and none holds up the others."""
+"""Requests respect their timeouts, and do not block each other."""
 
 from __future__ import annotations
 
@@ -106,10 +106,10 @@ def test_costly_rules_of_a_custom_resource_do_not_hold_up_other_requests(api: Ru
 
 
 def _others_are_served(api: RunningApi, path: str, obj: Any, said: str) -> None:
-    """While one request is being judged, others get answers.
+    """Check that other requests are served while a costly one is validated.
 
-    Had they waited for it, only those just before it and the one under way would have been served,
-    at every attempt; on a busy machine that may happen at some.
+    If they were blocked, every attempt would serve only the requests already in flight. On a busy
+    host, some attempts may show that anyway.
     """
     most = 0
     for attempt in range(ATTEMPTS):

@@ -1,4 +1,4 @@
-"""Audit events that go to a server outside."""
+"""Sending audit events to a webhook."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cluster.apiserver.audit.webhook import AuditWebhook
 
 
 class Collector:
-    """Takes EventLists, but for the first `refused` ones."""
+    """Accepts EventLists, after rejecting the first `refused` ones."""
 
     def __init__(self, folder: Path) -> None:
         self.lists: list[dict[str, Any]] = []
@@ -88,7 +88,7 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 def audited(
     collector: Collector, folder: Path, omitted: Sequence[str] = (), **webhook: Any
 ) -> RunningApi:
-    """An API server that tells the collector of requests for configmaps."""
+    """Start an API server that audits ConfigMap requests to the collector."""
     rule = {
         "level": "Metadata",
         "omitStages": list(omitted),

@@ -1,4 +1,4 @@
-"""Users by client certificates."""
+"""Authentication with client certificates."""
 
 from __future__ import annotations
 

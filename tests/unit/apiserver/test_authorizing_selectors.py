@@ -1,4 +1,4 @@
-"""Authorizers are told what a list selects."""
+"""Authorizers receive the selectors of list requests."""
 
 from __future__ import annotations
 

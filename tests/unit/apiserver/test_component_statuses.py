@@ -1,4 +1,4 @@
-"""Component statuses tell of each member of the store how it is."""
+"""ComponentStatuses report the health of each store member."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STATUSES = "/api/v1/componentstatuses"
 
 
 class ThreeMembers(MemoryStore):
-    """The second is ill, the third does not answer; or nothing is known of any (`failure`)."""
+    """The second member is unhealthy and the third unreachable. With `failure`, all are unknown."""
 
     failure: Exception | None = None
 

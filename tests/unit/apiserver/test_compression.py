@@ -1,4 +1,4 @@
-"""Long answers are compressed for who takes that."""
+"""Large responses are compressed if the client accepts it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plugins of admission that an administrator turns on and configures."""
+"""Admission plugins that an administrator enables and configures."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SPOT = {"key": "spot", "operator": "Equal", "value": "yes", "effect": "NoSchedul
 
 
 class Outside:
-    """A webhook server and the kubeconfigs by which an API server finds it and shows who it is."""
+    """A webhook server, and the kubeconfigs with which an API server connects to it."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder, "outside")

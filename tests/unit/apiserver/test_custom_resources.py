@@ -72,7 +72,7 @@ class Server:
         return found
 
     async def until(self, path: str, holds: Callable[[Any], bool]) -> Any:
-        """Ask until it holds; the caller bounds the time."""
+        """Poll until the predicate is true. The caller sets the timeout."""
         while True:
             _, found = await self.ask("GET", path)
             if holds(found):
@@ -128,7 +128,7 @@ def run(body: Awaitable[None]) -> None:
 def test_what_one_server_established_every_server_serves_at_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, rest_s: float
 ) -> None:
-    """Busy servers tell their parts of changes in rounds."""
+    """A busy server notifies its watchers in batches."""
     monkeypatch.setattr(feed, "rest_s", lambda _taken_s: rest_s)
 
     async def main() -> None:
@@ -331,7 +331,7 @@ def converted(obj: dict[str, Any], wanted: str) -> dict[str, Any]:
 
 
 def test_what_asks_for_one_version_sees_the_writes_to_all_in_that_one(tmp_path: Path) -> None:
-    """matchPolicy Equivalent: webhooks and policies are shown the object as they know it."""
+    """With matchPolicy Equivalent, webhooks and policies receive the version that they name."""
     v2 = THINGS.replace("v1", "v2")
     rule = {"operations": ["CREATE"], "apiGroups": ["example.com"], "apiVersions": ["v2"],
             "resources": ["things"]}  # fmt: skip

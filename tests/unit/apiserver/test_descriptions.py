@@ -1,4 +1,4 @@
-"""What `kubectl explain` tells of types and fields."""
+"""The descriptions of types and fields in `kubectl explain`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cluster.machinery import schema
 from cluster.machinery.openapi import schemas
 
 UNTOLD = {"kind", "apiVersion"}
-"""Upstream says the same of them everywhere; the models leave that out of small types."""
+"""These have the same description everywhere, which the models omit for small types."""
 
 
 def test_nearly_every_field_of_the_api_is_described() -> None:

@@ -36,7 +36,7 @@ def test_a_new_key_comes_into_use_and_a_file_with_mistakes_does_not(tmp_path: Pa
         assert code == 201
 
         def stored_by() -> bytes:
-            """Write it anew, and look who has encrypted it."""
+            """Rewrite the Secret, and return the provider and key that encrypted it."""
             assert api.json("PUT", f"{SECRETS}/s", made | {"metadata": {"name": "s"}})[0] == 200
             (kv,) = api.call(api.store.range(b"/registry/secrets/default/s")).kvs
             sealed = kv.value.startswith(b"k8s:enc:")

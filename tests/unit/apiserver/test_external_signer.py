@@ -1,4 +1,4 @@
-"""A program beside the API server signs the tokens of service accounts."""
+"""An external program signs service account tokens."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def api(tmp_path: Path, program: Program) -> Iterator[Any]:
 
 
 def ask(api: Any, **spec: Any) -> tuple[int, dict[str, str], Any]:
-    """For a token."""
+    """Request a token."""
     headers = {"Content-Type": "application/json"}
     body = json.dumps({"spec": spec}).encode()
     code, told, answer = api.raw("POST", f"{ACCOUNTS}/robot/token", body, headers)

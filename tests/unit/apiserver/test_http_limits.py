@@ -1,4 +1,4 @@
-"""What one client may cost: limits of size and time of the HTTP connection, one by one."""
+"""The size and time limits of an HTTP connection."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ def test_requests_that_pile_up_behind_a_slow_one_are_not_read_without_bound() ->
     seen: list[Request] = []
 
     async def flood(client: Client) -> None:
-        """Until the server takes no more, and the buffers between are full."""
+        """Send requests until the server stops reading and the buffers are full."""
         while True:
             client.writer.write(b"GET /slow HTTP/1.1\r\nHost: a\r\n\r\n" * 1000)
             await client.writer.drain()

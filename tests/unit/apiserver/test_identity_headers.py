@@ -1,4 +1,4 @@
-"""Whom the headers of front proxies and of impersonation name, as they arrive on a connection."""
+"""Parsing front proxy and impersonation headers as they arrive on a connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Acting as somebody else, by constrained permissions and by the original one."""
+"""Impersonation with the constrained verbs and with the original `impersonate` verb."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
 
 
 def allow(api: Any, user: str, *rules: dict[str, Any]) -> None:
-    """Across all namespaces."""
+    """Grant the rules in all namespaces."""
     rbac = "/apis/rbac.authorization.k8s.io/v1"
     name = user.replace(":", "-")
     role = {"metadata": {"name": name}, "rules": list(rules)}
@@ -51,7 +51,7 @@ def ask(api: Any, user: dict[str, str], path: str, **headers: str) -> tuple[int,
 
 
 def who(api: Any, user: dict[str, str], **headers: str) -> Any:
-    """Whom the server takes them for."""
+    """Return the user that the server sees, or its error message."""
     sent = {f"Impersonate-{name.replace('_', '-')}": value for name, value in headers.items()}
     sent["Content-Type"] = "application/json"
     code, _, body = api.raw("POST", REVIEWS, b"{}", sent, user)
@@ -102,7 +102,7 @@ def test_a_node_is_impersonated_as_a_member_of_the_nodes(api: Any) -> None:
 
 
 def token_of_pod(api: Any, account: str, node: str) -> str:
-    """Of a pod that runs there."""
+    """Return a token bound to a pod on the node."""
     space = "/api/v1/namespaces/default"
     api.json("POST", f"{space}/serviceaccounts", {"metadata": {"name": account}})
     api.json("POST", "/api/v1/nodes", {"metadata": {"name": node}})

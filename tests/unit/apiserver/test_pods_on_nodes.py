@@ -1,4 +1,4 @@
-"""What the API server makes of the node that a pod has, or gets."""
+"""Admission of pods that depends on their node."""
 
 from __future__ import annotations
 

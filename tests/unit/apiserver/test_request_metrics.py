@@ -1,4 +1,4 @@
-"""What /metrics tells of requests."""
+"""The request metrics in /metrics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The certificate that an API server shows, and what becomes of it when its files change."""
+"""The API server reloads its serving certificate when the files change."""
 
 from __future__ import annotations
 

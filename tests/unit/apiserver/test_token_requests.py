@@ -1,4 +1,4 @@
-"""Tokens for service accounts: for whom they may be asked, and what they say."""
+"""Service account tokens: valid requests and the resulting claims."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_programs_that_read_their_token_once_can_be_let_go_on(api: Any) -> None:
     bound = {"apiVersion": "v1", "kind": "Pod", "name": "old"}
 
     def life_s(**spec: Any) -> tuple[int, int]:
-        """(when the kubelet replaces it, until when it is good), from now."""
+        """Return the seconds until the kubelet replaces the token, and until it expires."""
         _, answer = api.json("POST", PATH, {"spec": {"expirationSeconds": asked_s, **spec}})
         claims = jwt.claims_unverified(answer["status"]["token"])
         replaced_s = meta.parse_time(answer["status"]["expirationTimestamp"])

@@ -1,4 +1,4 @@
-"""Traces go through the API server, and begin there if they are wanted."""
+"""The API server propagates traces, and starts them for sampled requests."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ HEADERS = {"Content-Type": "application/json", "traceparent": f"00-{TRACE}-{SPAN
 
 
 class Traced(WebhookServer):
-    """`traces`: what each call belongs to."""
+    """Records the trace context of each call in `traces`."""
 
     def _handler(self) -> Any:
         self.traces = traces = []  # type: ignore[var-annotated]

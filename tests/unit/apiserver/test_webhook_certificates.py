@@ -1,4 +1,4 @@
-"""Certificates as libraries for webhooks make them: their name is that of the authority."""
+"""Webhook certificates that have the same name as their CA, as some libraries issue them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, SERVED)])
 
 
 class Namesake:
-    """An authority that gives certificates its own name and no identifier of the issuer's key."""
+    """A CA whose certificates have its own name and no authority key identifier."""
 
     def __init__(self, folder: Path, days: int = 1) -> None:
         self._folder, self._days = folder, days
@@ -62,7 +62,7 @@ class Namesake:
 
 
 def called(hooks: WebhookServer, times: int = 1, name: str = "hook", ca: str = "") -> Any:
-    """What the webhook answers to the last of some calls, each on a connection of its own."""
+    """Call the webhook `times` times on new connections, and return the last response."""
     port = int(hooks.url.rpartition(":")[2])
     service = {"namespace": "default", "name": name, "port": port, "path": "/yes"}
     hooks.answers["yes"] = lambda request: {"allowed": True}

@@ -23,7 +23,7 @@ OBJECT = "application/json;as={};v={};g=config.k8s.io"
 
 
 def answer(path: str, accept: str = "", **settings: Any) -> Response:
-    """Of a component that has run for an hour, a minute and a second."""
+    """Return the page of a component that has run for an hour, a minute and a second."""
     now_s = [STARTED_S]
     pages = ZPages("kube-scheduler", settings, ["/metrics/slis"], lambda: now_s[0])
     now_s[0] += 3661

@@ -1,4 +1,4 @@
-"""A small HTTPS server that answers AdmissionReviews and ImageReviews as a test says."""
+"""A small HTTPS server with scripted responses to AdmissionReviews and ImageReviews."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class WebhookServer:
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.connections = 0
         self.callers: list[tuple[str, str]] = []
-        """Of each call the Authorization header, and the common name of the certificate."""
+        """The Authorization header and the client certificate's common name of each call."""
         self.ca = base64.b64encode(Path(authority.ca).read_bytes()).decode()
         tls = authority.issue("webhook", server=True)
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
@@ -45,7 +45,7 @@ class WebhookServer:
         return {"url": f"{self.url}/{path}", "caBundle": self.ca}
 
     def reviews(self, path: str) -> list[dict[str, Any]]:
-        """What has been asked there."""
+        """Return the requests that were sent to this path."""
         return [request for at, request in self.calls if at == path]
 
     def _answer(self, path: str, body: dict[str, Any]) -> dict[str, Any]:
@@ -89,6 +89,6 @@ def _name(handler: BaseHTTPRequestHandler) -> str:
 
 
 def patch(*operations: dict[str, Any]) -> dict[str, Any]:
-    """A response that allows and changes."""
+    """Return a response that allows the request and patches the object."""
     text = base64.b64encode(json.dumps(operations).encode()).decode()
     return {"allowed": True, "patchType": "JSONPatch", "patch": text}

@@ -1,4 +1,4 @@
-"""What may be asked of an authorizer."""
+"""Validation of access reviews."""
 
 from __future__ import annotations
 

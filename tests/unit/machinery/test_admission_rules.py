@@ -1,4 +1,4 @@
-"""What may be registered with admission: webhooks, policies and their bindings."""
+"""Validation of webhook configurations, admission policies and their bindings."""
 
 from __future__ import annotations
 

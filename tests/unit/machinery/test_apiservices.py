@@ -1,4 +1,4 @@
-"""APIServices as values: order of groups, the ones that are kept by the server."""
+"""The order of API groups, and the APIServices that the server manages."""
 
 from __future__ import annotations
 

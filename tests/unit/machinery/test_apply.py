@@ -1,4 +1,4 @@
-"""Server-side apply: what is applied is owned and there; what is dropped and unowned is gone."""
+"""Server-side apply: applied fields are set and owned, and dropped unowned fields are removed."""
 
 from __future__ import annotations
 
@@ -200,7 +200,7 @@ def test_without_force_nothing_that_others_own_changes(
 
 
 def _without(spec: Any, other: Any) -> Any:
-    """What of a spec has no leaf in common with another one."""
+    """Return the part of a spec that shares no leaf with the other spec."""
     kept: dict[str, Any] = {}
     for name, value in spec.items():
         if name == "parts":
@@ -226,7 +226,7 @@ def _parts_without(parts: list[Any], others: list[Any]) -> list[Any]:
 
 
 def _unordered(spec: Any) -> Any:
-    """Sets and lists that are maps have the order of who was first."""
+    """Sort sets and map lists, whose order depends on which manager wrote first."""
     tags, parts = sorted(spec.get("tags", ())), spec.get("parts", ())
     return spec | {"tags": tags, "parts": sorted(parts, key=lambda part: str(part["name"]))}
 

@@ -1,4 +1,4 @@
-"""What rules may cost at most: the figures that upstream expects for the same schemas."""
+"""Estimated rule costs match the values that upstream expects for the same schemas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CEL as its specification has it: a table of expressions and what they are worth."""
+"""The CEL specification, as a table of expressions and their values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CEL beyond examples: Google's own implementation as the oracle, and input that makes no sense."""
+"""Property tests of CEL, with Google's implementation as the oracle, and with invalid input."""
 
 from __future__ import annotations
 
@@ -220,7 +220,7 @@ def literal(value: Any) -> str:
 
 
 def shape(node: Node) -> Any:
-    """A tree without its places; chains of && and || are as long as they are written."""
+    """Return a tree without source positions. Chains of && and || keep their written length."""
     match node:
         case Constant():
             return type(node.value).__name__, repr(node.value)

@@ -1,4 +1,4 @@
-"""Claims of storage: what may change, and the two fields that name the first data."""
+"""PersistentVolumeClaims: allowed updates, and the two data source fields."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kinds of the cluster itself: flows of requests, runtimes, priorities and certificates."""
+"""Validation of flow control, RuntimeClasses, PriorityClasses and certificate requests."""
 
 from __future__ import annotations
 

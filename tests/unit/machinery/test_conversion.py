@@ -1,4 +1,4 @@
-"""Objects with two versions: nothing is lost on the way to the other one and back."""
+"""Converting an object to another version and back loses nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Namespaces, their limits and quotas, endpoints and events: what may not be written."""
+"""Validation of Namespaces, LimitRanges, ResourceQuotas, Endpoints and Events."""
 
 from __future__ import annotations
 

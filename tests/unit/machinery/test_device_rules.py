@@ -1,4 +1,4 @@
-"""Devices: classes of them, claims and their status, and the slices in which drivers list them."""
+"""Validation of DeviceClasses, ResourceClaims and ResourceSlices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Formats that many fields share, and what every object's metadata must keep to."""
+"""Validation of shared formats and of object metadata."""
 
 from collections.abc import Callable
 from typing import Any

@@ -1,4 +1,4 @@
-"""Jobs: their indexes and policies, what may change while they wait, how their status goes on."""
+"""Validation of Jobs: indexes, policies, updates while suspended, and status transitions."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_a_job_with_more_indexes_than_its_status_holds_is_warned_of() -> None:
 
 
 def changed(obj: Object, **pod: Any) -> list[str]:
-    """The fields that may not change so."""
+    """Return the fields whose change is rejected."""
     new = copy.deepcopy(obj)
     new["spec"]["template"]["spec"] |= pod
     return [error.field for error in validate_update(new, obj)]

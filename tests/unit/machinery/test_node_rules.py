@@ -1,4 +1,4 @@
-"""Nodes, and secrets and config maps, which are judged by their data."""
+"""Validation of Nodes, Secrets and ConfigMaps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fields that are empty or missing, as they are once Go's structs have been gone through."""
+"""Empty and missing fields match a round trip through Go's structs."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def test_the_fields_of_every_object_are_described() -> None:
 
 
 def test_a_root_that_keeps_unknown_fields_is_open_to_old_clients() -> None:
-    """kubectl would refuse what a schema with properties does not name."""
+    """kubectl would reject fields that a schema's properties do not list."""
     second, third = published({"type": "object", "properties": {"spec": TEXT}, **OPEN})
     assert second == {"type": "object", **GVK}
     assert list(third["properties"]) == ["spec", "apiVersion", "kind", "metadata"]
@@ -69,7 +69,7 @@ def test_an_embedded_object_has_the_fields_of_one() -> None:
 
 
 def empties(value: Any, *path: str) -> Iterator[tuple[str, ...]]:
-    """Where lists or maps with nothing in them stand."""
+    """Yield the paths of empty lists and maps."""
     if isinstance(value, dict | list) and not value:
         yield path
     for name, item in value.items() if isinstance(value, dict) else ():
@@ -79,7 +79,7 @@ def empties(value: Any, *path: str) -> Iterator[tuple[str, ...]]:
 
 
 def test_clients_in_go_can_write_a_document_as_they_have_read_it() -> None:
-    """They leave out what is empty."""
+    """Go clients omit empty values."""
     custom = [openapi.CustomSchema(FOO, {"type": "object", "required": [], "properties": {}})]
     document = openapi.v3_document([FOO], "v1", custom)
     assert list(empties(document)) == []

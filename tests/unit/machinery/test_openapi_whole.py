@@ -45,11 +45,11 @@ def references(value: Any) -> Iterator[str]:
 
 EITHER = [f"io.k8s.apimachinery.pkg.{name}" for name in ("api.resource.Quantity",
                                                          "util.intstr.IntOrString")]  # fmt: skip
-"""Types of two JSON types, of which version 2 can say only one."""
+"""Union types, for which OpenAPI v2 can state only one type."""
 
 
 def plain(value: Any) -> Any:
-    """With references beside other words, as version 2 has them."""
+    """Unwrap `allOf` references into the form that OpenAPI v2 uses."""
     if isinstance(value, list):
         return [plain(each) for each in value]
     if not isinstance(value, dict):

@@ -33,7 +33,7 @@ operations = st.fixed_dictionaries(
 
 
 def reference(doc: Any, ops: list[dict[str, Any]]) -> Any:
-    """What the jsonpatch library answers; None-like marker for a refusal."""
+    """Return the jsonpatch library's result, or a marker if it rejects the patch."""
     try:
         return ("ok", jsonpatch.apply_patch(copy.deepcopy(doc), copy.deepcopy(ops)))
     except (jsonpatch.JsonPatchException, jsonpointer.JsonPointerException, TypeError, IndexError):

@@ -1,4 +1,4 @@
-"""What a new pod gets from the server beside defaults."""
+"""The fields that the server derives for a new pod."""
 
 from __future__ import annotations
 

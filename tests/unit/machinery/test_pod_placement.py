@@ -1,4 +1,4 @@
-"""Mistakes in where a pod may run, whom it knows and as whom it runs: 422 as upstream says it."""
+"""Validation of a pod's placement, DNS settings and security context, with upstream's errors."""
 
 from __future__ import annotations
 

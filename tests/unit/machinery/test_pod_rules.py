@@ -1,4 +1,4 @@
-"""Mistakes in what a pod says of its containers, devices and system: 422 as upstream says it."""
+"""Validation of a pod's containers, devices and operating system, with upstream's errors."""
 
 from __future__ import annotations
 

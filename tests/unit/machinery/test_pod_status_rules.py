@@ -1,4 +1,4 @@
-"""What the status of a pod may become, and who is told why not."""
+"""Validation of pod status updates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rows of each kind: what `kubectl get -o wide` shows of an object that has lived a little."""
+"""The row that `kubectl get -o wide` shows for each kind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Selectors against a plain oracle: what they print parses back, and they match as it says."""
+"""Selectors survive printing and parsing, and match like a simple oracle."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def written(term: Term, space: str) -> str:
 
 
 def holds(term: Term, labels: dict[str, str]) -> bool:
-    """By the reference of Kubernetes: what is missing is unequal to, and in no order with, all."""
+    """Match as the Kubernetes reference says: a missing label is unequal and unordered."""
     key, operator, values = term
     if operator == "exists":
         return key in labels

@@ -1,4 +1,4 @@
-"""What a Service may say, and what may change in it."""
+"""Validation of Services and updates to them."""
 
 from __future__ import annotations
 

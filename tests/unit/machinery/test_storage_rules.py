@@ -1,4 +1,4 @@
-"""Classes of storage, CSI drivers and their nodes, attachments and free space."""
+"""Validation of StorageClasses, CSIDrivers, CSINodes, attachments and storage capacities."""
 
 from __future__ import annotations
 

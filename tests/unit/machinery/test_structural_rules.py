@@ -1,4 +1,4 @@
-"""Rules in schemas: what is refused when a definition is written, and what they say of objects."""
+"""CEL rules in schemas: their validation in a CRD, and their results on objects."""
 
 from __future__ import annotations
 

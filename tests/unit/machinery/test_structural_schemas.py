@@ -1,4 +1,4 @@
-"""Structural schemas: which are refused, and what they make of objects."""
+"""Structural schemas: their validation, and their effect on objects."""
 
 from __future__ import annotations
 

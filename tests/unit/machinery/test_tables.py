@@ -1,4 +1,4 @@
-"""The schema tables are what their generator makes of the facts in the repository."""
+"""The schema tables match their generator's output."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ def test_a_plain_word_is_what_kubectl_takes_it_for(word: str, value: object) -> 
 
 @pytest.mark.parametrize("name", ["12e4567", "0891234"])
 def test_a_random_name_is_text_also_without_quotes(name: str) -> None:
-    """So it stands in files of clusters that exist."""
+    """The files of existing clusters contain such names without quotes."""
     assert yaml_codec.decode(f"a: {name}".encode()) == {"a": name}
     assert yaml_codec.encode({"a": name}) == f"a: '{name}'\n".encode()
 

@@ -1,4 +1,4 @@
-"""The commonest mistakes, and what the server says of them."""
+"""The most common validation errors and their messages."""
 
 import copy
 from typing import Any

@@ -1,4 +1,4 @@
-"""Volumes in containers: as folders and as bare disks."""
+"""Validation of volume mounts and block devices."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Volumes of pods and persistent volumes: each kind of source has fields that it needs, and there
-is one source only."""
+"""Volumes have exactly one source, and each kind of source has required fields."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is allowed and hardly meant is told in upstream's words."""
+"""Warnings about valid but questionable objects use upstream's wording."""
 
 from __future__ import annotations
 

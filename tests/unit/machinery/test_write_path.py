@@ -1,4 +1,4 @@
-"""Decode, check, prune, default and validate together: whatever a client sends, no exception."""
+"""No input raises an exception in decoding, checking, pruning, defaulting and validation."""
 
 import copy
 from typing import Any
@@ -101,7 +101,7 @@ def places(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
 
 
 def written(obj: Object) -> Object | None:
-    """What the server does before validation; None where it answers 400."""
+    """Apply the server's steps before validation. Returns None where it would respond with 400."""
     type_name = schema.type_for(obj["apiVersion"], obj["kind"])
     assert type_name is not None
     if strict.check_types(obj, type_name):

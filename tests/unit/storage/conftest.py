@@ -1,4 +1,6 @@
-"""Makes `storage_helper` importable: with importmode=importlib a test folder is no package."""
+"""Makes `storage_helper` importable. With importmode=importlib, a test directory is not a
+package.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Bindings of several schedulers to one node: who gets in whose way."""
+"""Conflicts between bindings of several schedulers to one node."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ NODE = "node-0"
 
 
 class Node:
-    """To which schedulers bind pods."""
+    """A node to which schedulers bind pods."""
 
     def __init__(self) -> None:
         self.store = MemoryStore()
         self._conflicts = BindingConflicts(self.store)
 
     async def charge(self, identity: str, seen: int) -> Charge:
-        """Of a binding that is under way until `bound`."""
+        """Begin a binding, which `bound` completes."""
         return await self._conflicts.charge(NODE, Writer(identity, seen), fresh=True)
 
     async def bound(self, charge: Charge) -> int:
-        """The revision, or 0 if something was in the way."""
+        """Commit the binding. Returns its revision, or 0 after a conflict."""
         result = await self.store.txn(charge.compares, charge.ops, [])
         return result.revision if result.succeeded else 0
 
@@ -55,7 +55,7 @@ def test_a_binding_that_another_scheduler_was_faster_than_is_not_stored() -> Non
 
 
 def test_a_binding_that_was_decided_before_a_strangers_stays_out_however_late_it_comes() -> None:
-    """Though its scheduler has bound another pod since, with the stranger's counted."""
+    """This holds even if its scheduler has since bound a pod that accounts for the other one."""
 
     async def body() -> None:
         node = Node()

@@ -28,7 +28,7 @@ def value(name: str, number: int) -> bytes:
 
 
 class SlowStore(MemoryStore):
-    """Its ranges are on their way for a while, as those of a store on a network."""
+    """Delays range responses, like a store on a network."""
 
     async def range(self, *args: Any, **options: Any) -> RangeResult:
         found = await super().range(*args, **options)
@@ -57,7 +57,7 @@ class Recorder:
         self.revisions.append(revision)
 
     def notify(self) -> None:
-        """Nothing to tell."""
+        """Ignore notifications."""
 
 
 async def stored(storage: Storage, revision: int) -> dict[str, int]:

@@ -1,4 +1,4 @@
-"""Watchers are told at once while little happens, in rounds with rests between under load."""
+"""Watchers are notified immediately when idle, and in batches with pauses under load."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PREFIX = "/registry/configmaps/"
 
 
 class Clock:
-    """Time that goes on only while a round is told."""
+    """A clock that advances only during notifications."""
 
     def __init__(self) -> None:
         self.time_s = 0.0
@@ -30,7 +30,7 @@ class Clock:
 
 
 class Slow:
-    """Its watchers take a second to be told."""
+    """A cache whose notifications take one second."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock

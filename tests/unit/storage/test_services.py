@@ -1,4 +1,4 @@
-"""Addresses of Services: what clients leave out, and what they say twice."""
+"""Defaulting and validation of a Service's addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who may write which conditions of a certificate signing request, and when they came to be."""
+"""Which subresource may write which conditions of a signing request, and their timestamps."""
 
 from __future__ import annotations
 

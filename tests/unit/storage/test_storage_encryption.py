@@ -1,4 +1,4 @@
-"""Secrets at rest: what the store's bytes hold, and what changing keys does to them."""
+"""Encryption at rest: the stored bytes, and key rotation."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_the_store_holds_no_plaintext_of_a_secret(kind: str, tmp_path: Path) -> 
         assert stored.startswith(b"k8s:enc:%b:v1:k1:" % kind.encode())
         assert b"password" not in stored
         assert await value(safe) == PLAIN
-        assert await value(store, OTHER) == PLAIN  # others stand as they are
+        assert await value(store, OTHER) == PLAIN  # other resources are not encrypted
         again = over(store, tmp_path, {kind: {"keys": [key("k1", b"a")]}})
         assert await value(again) == PLAIN
 
@@ -67,7 +67,7 @@ def test_the_first_key_writes_and_all_read(tmp_path: Path) -> None:
         first = over(store, tmp_path, {"aesgcm": {"keys": [old]}}, {"identity": {}})
         plain = await value(first)
         assert plain == PLAIN
-        assert isinstance(plain, Stale)  # it is to be written anew
+        assert isinstance(plain, Stale)  # it must be rewritten
         await first.put(SECRET, PLAIN)
         assert not isinstance(await value(first), Stale)
         both = over(store, tmp_path, {"aesgcm": {"keys": [new, old]}})

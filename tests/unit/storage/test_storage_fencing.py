@@ -1,4 +1,4 @@
-"""Writes that name a leader's term: stored while it goes on, refused once it is over."""
+"""Writes that name a leader's term succeed during the term, and are rejected afterwards."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def lease(holder: str, transitions: int | None) -> dict[str, Any]:
 
 
 async def hold(storage: Storage, holder: str, **more: Any) -> Fence | None:
-    """Write who holds the lease; the fence of the term that goes on then."""
+    """Set the Lease's holder, and return the fence of the resulting term."""
 
     async def change(old: dict[str, Any]) -> dict[str, Any]:
         old["spec"] |= {"holderIdentity": holder, **more}

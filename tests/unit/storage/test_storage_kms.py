@@ -1,4 +1,4 @@
-"""Secrets whose keys a KMS plugin keeps: a real one, in another process, behind a Unix socket."""
+"""Encryption with a real KMS plugin in another process, behind a Unix socket."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PLAIN = b'{"kind":"Secret"}'
 
 
 class Clock(SystemClock):
-    """Nothing happens by itself: `passed_s` is added to the time, and whoever sleeps, sleeps on."""
+    """A clock that `passed_s` advances, and whose sleeps never finish."""
 
     def __init__(self) -> None:
         self.passed_s = 0.0
@@ -201,6 +201,6 @@ def test_without_the_plugin_a_server_starts_and_says_what_is_missing(plugin: Plu
         with pytest.raises(Unavailable, match="the KMS plugin cannot decrypt"):
             await value(server)
         await rig.store.put(SECRET, PLAIN)
-        assert await value(server) == PLAIN  # what stands plain needs no plugin
+        assert await value(server) == PLAIN  # unencrypted values need no plugin
 
     run(plugin, test)
