@@ -5,7 +5,7 @@ function init(args)
   method, path, body, limit = args[1], args[2], args[3], tonumber(args[6])
   headers = { ["Content-Type"] = args[4], ["Authorization"] = "Bearer " .. args[5], ["Accept"] = args[7] }
   binary = body:sub(1, 1) == "<" and io.open(body:sub(2), "rb"):read("*a")
-  sent = 0
+  sent = -1 -- wrk discards the result of its first call of request().
 end
 
 function request()
