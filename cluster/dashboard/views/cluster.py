@@ -118,15 +118,15 @@ def _active_faults(page: Page) -> Iterator[Content]:
     """Yield one line per kind of fault. A partition affects every component that it separates."""
     affected: dict[str, list[str]] = defaultdict(list)
     for name, entry in sorted(page.state.components.items()):
-        for fault in {*map(fault_name, entry.get("facts", {}).get("faults", ()))}:
+        for fault in _faults(entry):
             affected[fault].append(name)
     for fault, names in sorted(affected.items()):
         others = f" and {len(names) - 1} more" if len(names) > 1 else ""
         yield f"A fault is active ({fault}) in ", _component(names[0]), others
 
 
-def _faults(entry: Entry) -> str:
-    return ", ".join(sorted({*map(fault_name, entry.get("facts", {}).get("faults", ()))}))
+def _faults(entry: Entry) -> list[str]:
+    return sorted({*map(fault_name, entry.get("facts", {}).get("faults", ()))})
 
 
 def _component(name: str) -> Html:
@@ -163,7 +163,7 @@ def _usage(entry: Entry) -> tuple[str, str]:
 
 
 def _detail(entry: Entry) -> Content:
-    faults = _faults(entry)
+    faults = ", ".join(_faults(entry))
     return badge(faults, "warn") if faults else None, entry.get("detail", "")
 
 
