@@ -1,4 +1,4 @@
-"""Turns a request of the page into the command that it stands for. Pure."""
+"""Translates a request from the page into the equivalent `raykube` command. Pure."""
 
 from __future__ import annotations
 

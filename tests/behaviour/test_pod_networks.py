@@ -54,7 +54,7 @@ def cluster(
 
 
 def links() -> list[str]:
-    """Return the node's ends of the pods' links."""
+    """Return the node-side interfaces of the pods' veth pairs."""
     return [name for _, name in socket.if_nameindex() if name.startswith("rk")]
 
 

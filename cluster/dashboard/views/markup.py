@@ -36,7 +36,7 @@ def _render(part: Content) -> str:
 def tag(selector: str, /, *content: Content, **attributes: object) -> Html:
     """Return an element. `selector` is its name with its classes: `p.soft`.
 
-    In attribute names, `_` stands for `-`. An attribute that is None or False is left out.
+    In attribute names, `_` becomes `-`. An attribute that is None or False is left out.
     """
     name, *classes = selector.split(".")
     pairs = {"class": " ".join(filter(None, classes)) or None, **attributes}.items()

@@ -21,7 +21,7 @@ from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
 
 LINK = "eth0"
 PREFIX = "rk"
-"""The name prefix of the outer ends and of all other links that a node adds to its host."""
+"""The name prefix of host-side veth interfaces and all other links that a node adds."""
 _FILE = "network"
 
 
