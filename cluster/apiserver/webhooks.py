@@ -23,8 +23,8 @@ from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
 
 MAX_ANSWER_BYTES = 16 << 20
-MAX_CALLS, MAX_IDLE, MAX_ENDPOINTS = 100, 10, 1000
-"""Concurrent calls and idle connections per endpoint, and the number of cached endpoints."""
+MAX_CALLS, MAX_ENDPOINTS = 100, 1000
+"""Concurrent calls per endpoint, and the number of cached endpoints."""
 HTTPS_PORT = 443
 ResolveService = Callable[[str, str], Awaitable[str]]
 """Resolves (namespace, name) to a cluster IP. Raises WebhookError."""
@@ -50,7 +50,10 @@ class Endpoint:
 
 
 class WebhookClient:
-    """Keeps a few idle connections per endpoint, and limits concurrent calls to each."""
+    """Limits the concurrent calls to each endpoint, and keeps their connections for reuse.
+
+    Calls come in bursts, and a TLS handshake costs ten times as much as a call.
+    """
 
     def __init__(
         self, seams: Seams, resolve: ResolveService, identities: WebhookIdentities
@@ -106,7 +109,7 @@ class WebhookClient:
 
     def _give_back(self, endpoint: Endpoint, connection: Connection) -> None:
         idle = self._idle.setdefault(endpoint, [])
-        if connection.reusable and len(idle) < MAX_IDLE:
+        if connection.reusable and len(idle) < MAX_CALLS:
             idle.append(connection)
         else:
             connection.close()
