@@ -7,10 +7,10 @@ import sys
 from typing import Any, Literal
 
 from actors.version import VERSION
-from cluster.cli import clusters
+from cluster.cli.directory import clusters
+from cluster.harness.cluster import Cluster
+from cluster.harness.commands import NO_CLUSTER, STOPPED, CommandFailed, Commands
 from cluster.machinery.status import ApiError
-from cluster.testing.cluster import Cluster
-from cluster.testing.commands import NO_CLUSTER, STOPPED, CommandFailed, Commands
 
 __all__ = ["ApiError", "Cluster", "CommandFailed", "__version__", "connect", "runtime_env", "up"]
 __version__ = VERSION

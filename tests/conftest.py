@@ -36,7 +36,7 @@ ORDER = (
     "tests/behaviour/nodes/",
     "tests/behaviour/raftstore/",
     "tests/behaviour/kubectl/",
-    "tests/faults/",
+    "tests/resilience/",
     "tests/behaviour/control/",
     "tests/behaviour/",
     "tests/bench/",

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from actors.injection import Evidence
 from cluster.client import Client
 from cluster.client.pods import evict
-from cluster.kubelet.node_object import CORDONED_UNTIL, UNCORDON
+from cluster.kubelet.host.node_object import CORDONED_UNTIL, UNCORDON
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

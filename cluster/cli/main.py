@@ -12,15 +12,17 @@ from typing import Any
 import click
 
 from actors.version import VERSION
-from cluster.cli import kind_verbs, limits
-from cluster.cli.certificates import certificates
-from cluster.cli.chaos import chaos
-from cluster.cli.dashboard import dashboard, dashboard_feed
-from cluster.cli.envtest import envtest
+from cluster.cli import kind_verbs, timeouts
+from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import EXIT_CODES, FAILED, INTERRUPTED, OK, CommandError
-from cluster.cli.hosts import hosts
-from cluster.cli.image import image
-from cluster.cli.nodes import nodes
+from cluster.cli.experiments.chaos import chaos
+from cluster.cli.images.commands import image
+from cluster.cli.inspection.dashboard import dashboard, dashboard_feed
+from cluster.cli.lifecycle.certificates import certificates
+from cluster.cli.multihost.hosts import hosts
+from cluster.cli.nodes.commands import nodes
+from cluster.cli.operators.commands import testing
+from cluster.cli.operators.envtest import envtest
 from cluster.cli.options import (
     ALL,
     CONFIG,
@@ -40,9 +42,7 @@ from cluster.cli.options import (
     of_copy,
     of_ending,
 )
-from cluster.cli.store import store
-from cluster.cli.testing import testing
-from cluster.cli.up_options import UpOptions
+from cluster.cli.store.commands import store
 
 PROXY_MODES = sorted(
     each.stem for each in (Path(__file__).parents[1] / "proxy/modes").glob("[a-z]*.py")
@@ -51,8 +51,8 @@ PROXY_MODES = sorted(
 _OF_THE_KERNEL = ", ".join(mode for mode in PROXY_MODES if mode != "userspace")
 
 
-def _run(verb: str, **options: Any) -> None:
-    importlib.import_module(f"cluster.cli.{verb}").run(**options)
+def _run(module: str, **options: Any) -> None:
+    importlib.import_module(f"cluster.cli.{module}").run(**options)
 
 
 @click.group(
@@ -212,7 +212,7 @@ def up(context: click.Context, /, **_values: object) -> None:
     settings, except for its members, runtime, pod network, address ranges and API port. --nodes can
     only be increased: use `raykube nodes remove` to remove nodes.
     """
-    from cluster.cli import up
+    from cluster.cli.creation import up
 
     up.run(UpOptions.of(context))
 
@@ -230,7 +230,7 @@ def start(**options: Any) -> None:
     Objects, volumes, images and addresses are preserved. Pods start again as they do after a node
     restart.
     """
-    _run("start", **options)
+    _run("lifecycle.start", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -240,7 +240,7 @@ def start(**options: Any) -> None:
 @QUIET
 def stop(**options: Any) -> None:
     """Stop a cluster and keep its data, for `raykube start`."""
-    _run("stop", **options)
+    _run("lifecycle.stop", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -252,21 +252,21 @@ def upgrade(**options: Any) -> None:
 
     Pods keep running, and no write is lost.
     """
-    _run("upgrade", **options)
+    _run("lifecycle.upgrade", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
 @NAME
 def unit(**options: Any) -> None:
     """Print a systemd unit that starts a cluster at boot."""
-    _run("unit", **options)
+    _run("lifecycle.systemd_unit", **options)
 
 
 @cli.command()
 @OUTPUT
 def clusters(**options: Any) -> None:
     """List the current user's clusters and whether they are running."""
-    _run("list_clusters", **options)
+    _run("inspection.list_clusters", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -276,7 +276,7 @@ def clusters(**options: Any) -> None:
 @QUIET
 def down(**options: Any) -> None:
     """Stop a cluster and remove its processes, files and kubeconfig entries."""
-    _run("down", **options)
+    _run("lifecycle.down", **options)
 
 
 @cli.command(epilog=EXIT_CODES)
@@ -287,14 +287,14 @@ def status(**options: Any) -> None:
 
     The exit code is 5 if the store is down, a disk is full or the supervisor does not respond.
     """
-    _run("status", **options)
+    _run("inspection.status", **options)
 
 
 @cli.command()
 @of_copy
 def kubeconfig(**options: Any) -> None:
     """Print the administrator's kubeconfig."""
-    _run("show_kubeconfig", **options)
+    _run("inspection.show_kubeconfig", **options)
 
 
 @cli.command()
@@ -304,7 +304,7 @@ def kubeconfig(**options: Any) -> None:
 @click.option("--tail", type=click.IntRange(0), default=200, show_default=True, metavar="LINES")
 def logs(**options: Any) -> None:
     """Print a component's log, e.g. `raykube logs store-0`."""
-    _run("logs", **options)
+    _run("inspection.logs", **options)
 
 
 @cli.command()
@@ -317,7 +317,7 @@ def logs(**options: Any) -> None:
               help="For a node, also kill its pods, as a power failure would.")  # fmt: skip
 def kill(**options: Any) -> None:
     """Send SIGKILL to a component, e.g. `raykube kill store-0`. The supervisor restarts it."""
-    _run("kill", **options)
+    _run("lifecycle.kill", **options)
 
 
 @cli.command("replace-machine", epilog=EXIT_CODES)
@@ -330,7 +330,7 @@ def replace_machine(**options: Any) -> None:
     Store members copy their data from the other members. Nodes are not replaced, but their pods
     are.
     """
-    _run("replace_machine", **options)
+    _run("multihost.replace_machine", **options)
 
 
 @cli.command()
@@ -349,7 +349,7 @@ def doctor(**options: Any) -> None:
 
     The exit code is 1 if a finding is an error. Warnings name features that are unavailable.
     """
-    _run("doctor", **options)
+    _run("inspection.doctor", **options)
 
 
 @cli.command()
@@ -372,7 +372,7 @@ def completion(shell: str) -> None:
 @NAME
 def take_over(name: str) -> None:
     """Start the supervisor on this host if its own host is lost. Standbys run this command."""
-    importlib.import_module("cluster.cli.supervisors").take_over(name)
+    importlib.import_module("cluster.cli.lifecycle.supervisors").take_over(name)
 
 
 cli.add_command(certificates)
@@ -424,7 +424,7 @@ def stress(**options: Any) -> None:
     The profile `faults` allows 10 s, 30 s, and 1 % of failed requests. If an objective was not
     measured, the verdict is Undecided.
     """
-    _run("stress", **options)
+    _run("experiments.stress", **options)
 
 
 def main() -> None:
@@ -439,7 +439,7 @@ def main() -> None:
 
 def _exit_if_blocked(code: int) -> None:
     """Skip Ray's exit handlers after a call into Ray was abandoned: they could wait for it."""
-    if limits.abandoned.is_set():
+    if timeouts.abandoned.is_set():
         sys.stdout.flush()
         sys.stderr.flush()
         os._exit(code)

@@ -15,9 +15,9 @@ import click
 def _enter(context: click.Context, _option: click.Parameter, name: str) -> str:
     """Re-execute a non-root user's command in the cluster's namespaces, if any. See `rootless`."""
     if os.geteuid() != 0 and not context.resilient_parsing:
-        from cluster.cli.rootless import entering
+        from cluster.cli.rootless import reexec
 
-        entering.enter(name)
+        reexec.enter(name)
     return name
 
 
@@ -32,16 +32,16 @@ NAME = click.option(
 
 
 def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Return a decorator for commands that work on every host: see `elsewhere.Need`."""
+    """Return a decorator for commands that work on every host: see `host_selection.Need`."""
 
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(command)
         def on_its_host(ray_address: str, **options: Any) -> None:
-            from cluster.cli import elsewhere
+            from cluster.cli.multihost import host_selection
 
             name, paths = options["name"], _paths(options)
             if (
-                code := elsewhere.route(name, ray_address, elsewhere.Need[need], paths)
+                code := host_selection.route(name, ray_address, host_selection.Need[need], paths)
             ) is not None:
                 sys.exit(code)
             command(**options)
@@ -119,7 +119,7 @@ class NodeOption(click.ParamType):  # type: ignore[type-arg,unused-ignore]
 
 def _load_config(context: click.Context, _option: click.Parameter, path: str | None) -> None:
     if path and not context.resilient_parsing:
-        from cluster.cli import cluster_file
+        from cluster.cli.creation import cluster_file
 
         context.default_map = cluster_file.load(path, context)
 

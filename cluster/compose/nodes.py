@@ -11,7 +11,7 @@ from cluster.compose import cloud
 from cluster.compose.actor_spec_builder import ActorSpecBuilder, Files
 from cluster.compose.cluster_spec import DOMAIN, ClusterSpec
 from cluster.compose.layout import DNS_PORT, FLEET_PORT, KUBELET_PORT, Instance, own_port
-from cluster.kubelet import ray_resources
+from cluster.kubelet.allocation import ray_resources
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.machinery import ip_families
 

@@ -1,7 +1,7 @@
 """Forwards ports of the host to the nodes, for `raykube up --publish`.
 
 A cluster that root runs has the `PublishedPorts` component. In an ordinary user's cluster, the
-process outside the namespaces applies the same rules (`cluster.cli.rootless.doorway`).
+process outside the namespaces applies the same rules (`cluster.cli.rootless.port_forwarder`).
 """
 
 from __future__ import annotations

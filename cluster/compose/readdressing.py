@@ -15,7 +15,7 @@ from itertools import islice
 from cluster.compose import term_record
 from cluster.compose.cluster_spec import ClusterSpec
 from cluster.compose.layout import Layout
-from cluster.kubelet import node_object
+from cluster.kubelet.host import node_object
 from cluster.kubelet.simulated.nodes import FLEET
 from cluster.machinery import ip_families, keys, resources
 from cluster.machinery.builtin.service import IP_CLAIMS

@@ -11,13 +11,13 @@ from actors.seams import Seams
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
 from cluster.envtest.options import Options
+from cluster.harness.dev_server import ELECTION, FLEET, HOST
 from cluster.kubelet.simulated import registration
 from cluster.kubelet.simulated.fleet import Fleet
 from cluster.kubelet.simulated.nodes import Model
 from cluster.machinery import meta
 from cluster.machinery.status import ApiError
 from cluster.scheduler.scheduler import Scheduler
-from cluster.testing.dev_server import ELECTION, FLEET, HOST
 
 NODE_CHECK_S = 0.02
 

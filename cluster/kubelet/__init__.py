@@ -1,6 +1,5 @@
 """The kubelet. It runs the pods that are bound to its node and reports their status.
 
-This package holds the pod lifecycle (pure: `pod_worker`, `pod_status`), probes, volumes,
-environment, logs, the HTTPS server and node registration. `runtimes` runs the containers. Services
-and DNS are in `cluster.proxy` and `cluster.dns`.
+`kubelet` is the component, `pods` has the pod lifecycle, and `runtimes` runs the containers. Each
+other package has one topic. Services and DNS are in `cluster.proxy` and `cluster.dns`.
 """

@@ -16,51 +16,46 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks, wait_for
 from cluster.client import Client, ClientConfig, EventRecorder, Informer
-from cluster.kubelet import (
-    configuration,
-    machine,
-    node_object,
-    pod_worker,
-    ray_resources,
-    rotation,
-    static_pods,
-    wiring,
-)
-from cluster.kubelet.admission import Refusal, amounts
-from cluster.kubelet.authorization import DelegatedAuthorization
-from cluster.kubelet.backoff import Limits
-from cluster.kubelet.certificate_files import CertificateFile, Pair
+from cluster.kubelet import configuration, wiring
+from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation.reservations import Reservations
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.enforcement import CpuEnforcement
 from cluster.kubelet.devices.node_devices import NodeDevices
 from cluster.kubelet.eviction import thresholds
 from cluster.kubelet.faults.catalogue import PodFaults
-from cluster.kubelet.handlers import Handlers
+from cluster.kubelet.host import host_info, node_object
+from cluster.kubelet.host.node_agent import NodeAgent, NodeFacts
+from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.host.plugin_registry import PluginRegistry
 from cluster.kubelet.images import access as image_access
 from cluster.kubelet.images import local
 from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.network.faults import PodLinkFaults
 from cluster.kubelet.node import Node
-from cluster.kubelet.node_agent import NodeAgent, NodeFacts
-from cluster.kubelet.node_paths import NodePaths
-from cluster.kubelet.plugin_registry import PluginRegistry
-from cluster.kubelet.pod_admission import PodAdmission
-from cluster.kubelet.pod_runner import PodRunner
-from cluster.kubelet.references import References
-from cluster.kubelet.reservations import Reservations
-from cluster.kubelet.rotation import Rotation
+from cluster.kubelet.pods import pod_worker, static_pods
+from cluster.kubelet.pods.admission import Refusal, amounts
+from cluster.kubelet.pods.pod_admission import PodAdmission
+from cluster.kubelet.pods.pod_runner import PodRunner
+from cluster.kubelet.pods.references import References
+from cluster.kubelet.pods.sandbox import Sandboxes
+from cluster.kubelet.pods.static_pods import StaticPods
+from cluster.kubelet.pods.status_manager import StatusManager
+from cluster.kubelet.pods.tokens import Tokens
+from cluster.kubelet.probing.handlers import Handlers
 from cluster.kubelet.runtimes import choice, records
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.interactive import Interactive
-from cluster.kubelet.sandbox import Sandboxes
-from cluster.kubelet.server import KubeletServer
+from cluster.kubelet.serving import certificate_rotation
+from cluster.kubelet.serving.authorization import DelegatedAuthorization
+from cluster.kubelet.serving.certificate_files import CertificateFile, Pair
+from cluster.kubelet.serving.certificate_rotation import Rotation
+from cluster.kubelet.serving.server import KubeletServer
 from cluster.kubelet.settings import KubeletSettings
-from cluster.kubelet.static_pods import StaticPods
 from cluster.kubelet.stats import probe_results
 from cluster.kubelet.stats.pages import StatsPages
-from cluster.kubelet.status_manager import StatusManager
-from cluster.kubelet.tokens import Tokens
 from cluster.kubelet.volumes.csi_drivers import CsiDrivers
 from cluster.kubelet.volumes.local_store import LocalStore
 from cluster.kubelet.volumes.local_volume_reporter import LocalVolumeReporter
@@ -191,10 +186,10 @@ class Kubelet:
 
         name, found = self._name, []
         if own is not None:
-            wanted = rotation.client(name)
+            wanted = certificate_rotation.client(name)
             found.append(Rotation(client, self._seams, own, wanted, as_client))
         if serving is not None:
-            wanted = rotation.serving(name, (address, name))
+            wanted = certificate_rotation.serving(name, (address, name))
             found.append(Rotation(client, self._seams, serving, wanted, as_server))
         for each in found:
             self._tasks.keep("certificate", each.run, name)
@@ -207,11 +202,11 @@ class Kubelet:
         if self._reservations is not None:
             of_ray = {name: self._reservations.capacity[name] for name in ("cpu", "memory")}
             given = ray_resources.quantities(of_ray) | given
-        self._capacity = machine.capacity(given, data_dir)
+        self._capacity = host_info.capacity(given, data_dir)
         reserved = [config["kube_reserved"] or {}, config["system_reserved"] or {}]
-        for_all_pods = machine.allocatable(self._capacity, reserved)
+        for_all_pods = host_info.allocatable(self._capacity, reserved)
         kept = thresholds.kept_free(thresholds.parse(config), self._capacity)
-        capacity = machine.allocatable(self._capacity, [*reserved, kept])
+        capacity = host_info.allocatable(self._capacity, [*reserved, kept])
         own = {choice.LABEL: config["runtime"]}
         self._more_labels = own | dict(config["labels"] or {})
         self._labels = node_object.labels(self._name, self._more_labels)

@@ -7,23 +7,23 @@ from dataclasses import dataclass, field
 
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder
-from cluster.kubelet import resources
-from cluster.kubelet.backoff import Limits
+from cluster.kubelet.allocation import resources
+from cluster.kubelet.allocation.reservations import Reservations
+from cluster.kubelet.allocation.resizer import Refusal
+from cluster.kubelet.allocation.resources import Swap
 from cluster.kubelet.cgroups.pods import PodGroups
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.devices.node_devices import NodeDevices
-from cluster.kubelet.handlers import Handlers
 from cluster.kubelet.images.manager import ImageManager
-from cluster.kubelet.references import References
-from cluster.kubelet.reservations import Reservations
-from cluster.kubelet.resizer import Refusal
-from cluster.kubelet.resources import Swap
+from cluster.kubelet.pods.references import References
+from cluster.kubelet.pods.sandbox import Sandboxes
+from cluster.kubelet.pods.status_manager import StatusManager
+from cluster.kubelet.pods.tokens import Tokens
+from cluster.kubelet.probing.handlers import Handlers
 from cluster.kubelet.runtimes.base import Resources, Runtime
-from cluster.kubelet.sandbox import Sandboxes
 from cluster.kubelet.stats.pod_times import PodTimes
 from cluster.kubelet.stats.terminations import Terminations
-from cluster.kubelet.status_manager import StatusManager
-from cluster.kubelet.tokens import Tokens
 from cluster.kubelet.volumes.manager import VolumeManager
 from cluster.machinery.meta import Object
 

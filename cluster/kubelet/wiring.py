@@ -12,17 +12,19 @@ from typing import Any
 from actors.component import Config
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder
-from cluster.kubelet import node_object, sandbox
-from cluster.kubelet.backoff import Limits
+from cluster.kubelet.allocation.resources import Swap
 from cluster.kubelet.cgroups import resources
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.cpus import manager as cpu_manager
 from cluster.kubelet.cpus import numa
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.cpus.settings import CpuSettings, check, reserved_count
 from cluster.kubelet.eviction import measured, thresholds
 from cluster.kubelet.eviction.manager import Endable, EvictionManager, Settings
+from cluster.kubelet.host import node_object
+from cluster.kubelet.host.node_shutdown import NodeShutdown
 from cluster.kubelet.images import access as image_access
 from cluster.kubelet.images import provider_config, reporting
 from cluster.kubelet.images.access import ImageAccess
@@ -32,8 +34,8 @@ from cluster.kubelet.images.providers import CredentialProviders
 from cluster.kubelet.network import node_network
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import gateways
-from cluster.kubelet.node_shutdown import NodeShutdown
-from cluster.kubelet.resources import Swap
+from cluster.kubelet.pods import sandbox
+from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.runtimes.base import Runtime
 from cluster.kubelet.shipping import metric_shipper
 from cluster.kubelet.shipping import shipper as log_shipper
@@ -41,7 +43,6 @@ from cluster.kubelet.shipping.metric_shipper import MetricShipper
 from cluster.kubelet.shipping.shipper import Shipper
 from cluster.kubelet.stats import node_usage
 from cluster.kubelet.stats.pages import StatsPages
-from cluster.kubelet.tokens import Tokens
 
 log = logging.getLogger(__name__)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import subprocess
 from collections.abc import Sequence
 
+from cluster.harness.cluster import Cluster
 from cluster.machinery import meta
 from cluster.operator_tests.written import Deployment
-from cluster.testing.cluster import Cluster
 
 KIND = "deployments.apps"
 GRACE_S = 1

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from cluster.harness.cluster import Cluster
+from cluster.harness.dev import dev_cluster
+from cluster.harness.full import NAME, full_cluster
 from cluster.operator_tests.deployed import DeployedOperator
 from cluster.operator_tests.process import OperatorProcess
 from cluster.operator_tests.record import POLICY
 from cluster.operator_tests.written import OperatorTest
-from cluster.testing.cluster import Cluster
-from cluster.testing.dev import dev_cluster
-from cluster.testing.full import NAME, full_cluster
 
 
 class Operator(Protocol):

@@ -14,15 +14,15 @@ from raykube import _shadowing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from cluster.testing.dev import dev_cluster
-    from cluster.testing.full import full_cluster
+    from cluster.harness.dev import dev_cluster
+    from cluster.harness.full import full_cluster
     from raykube import Cluster
 
 __all__ = ["Cluster", "dev_cluster", "full_cluster"]
 _MODULES = {
     "Cluster": "raykube",
-    "dev_cluster": "cluster.testing.dev",
-    "full_cluster": "cluster.testing.full",
+    "dev_cluster": "cluster.harness.dev",
+    "full_cluster": "cluster.harness.full",
 }
 
 if not TYPE_CHECKING:

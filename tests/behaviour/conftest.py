@@ -1,4 +1,4 @@
-"""Makes `node_cluster` importable: with importmode=importlib a test directory is not a package."""
+"""Makes `control` and the modules in `support` importable, and provides container runtimes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
+sys.path[:0] = [str(Path(__file__).parent), str(Path(__file__).with_name("support"))]
 
 
 @pytest.fixture(scope="session")

@@ -27,7 +27,7 @@ from figures import tell
 from campaigns.smoke import NAMESPACE
 from cluster.chaos import targets
 from cluster.chaos.verdict import percentile
-from cluster.testing import hosts
+from cluster.harness import hosts
 
 LONGEST_S = 900.0
 CUT_S = 10.0

@@ -134,7 +134,7 @@ def _real(arguments: argparse.Namespace) -> None:
         with whole(*options, "--oci-runtime", name) as cluster:
             asyncio.run(real_nodes.measure(cluster, name, "any", counts, arguments.idle, {}))
     tests = Path(__file__).parents[1]
-    sys.path[:0] = [str(tests), str(tests / "behaviour")]
+    sys.path[:0] = [str(tests), str(tests / "behaviour"), str(tests / "behaviour/support")]
     try:
         import containerd
     except ModuleNotFoundError as error:  # what only tests need

@@ -13,7 +13,7 @@ import os
 import pathlib
 import sys
 
-from cluster.testing.hosts import Hosts
+from cluster.harness.hosts import Hosts
 
 
 def main() -> int:

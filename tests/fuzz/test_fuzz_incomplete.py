@@ -25,7 +25,7 @@ from cluster.machinery import resources, schema
 from cluster.machinery.resources import Resource
 
 TESTS = Path(__file__).parents[1]
-sys.path.insert(0, str(TESTS / "behaviour"))
+sys.path.insert(0, str(TESTS / "behaviour/support"))
 
 from object_samples import SAMPLES, path_of  # noqa: E402
 

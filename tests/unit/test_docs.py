@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from cluster.chaos import experiment
-from cluster.cli import cluster_file
+from cluster.cli.creation import cluster_file
 from cluster.cli.main import cli, up
 from cluster.kubelet import configuration
 from cluster.kubelet.images import settings

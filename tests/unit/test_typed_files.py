@@ -9,8 +9,9 @@ from cluster.apiserver.admission import selection
 from cluster.apiserver.audit import policy
 from cluster.apiserver.authn import configuration as authn
 from cluster.apiserver.authz import configuration as authz
-from cluster.cli import experiment_files, settings_files
+from cluster.cli.creation import settings_files
 from cluster.cli.errors import CommandError
+from cluster.cli.experiments import experiment_files
 from cluster.client.config import users_of
 from cluster.kubelet.devices import cdi_specs
 from cluster.kubelet.images import provider_config

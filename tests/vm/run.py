@@ -17,10 +17,10 @@ import disk
 
 CHECKOUT = Path(__file__).parents[2]
 TESTS = """
-    tests/unit/kubelet tests/behaviour/nodes tests/behaviour/test_node_lifecycle.py
-    tests/behaviour/test_node_pods.py tests/behaviour/test_node_containerd.py
-    tests/behaviour/test_node_images.py tests/behaviour/test_volumes.py tests/behaviour/test_csi.py
-    tests/behaviour/test_nfs.py tests/behaviour/network
+    tests/unit/kubelet tests/behaviour/nodes tests/behaviour/pods/test_node_lifecycle.py
+    tests/behaviour/pods/test_node_pods.py tests/behaviour/containers/test_node_containerd.py
+    tests/behaviour/containers/test_node_images.py tests/behaviour/volumes/test_volumes.py
+    tests/behaviour/volumes/test_csi.py tests/behaviour/volumes/test_nfs.py tests/behaviour/network
 """
 NO_STATUS = 125
 """Exit code if the VM stopped before the command finished, as env and timeout use it."""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 
 from cluster.cloud.interface import CloudError, InstanceMetadata
-from cluster.kubelet import node_object
+from cluster.kubelet.host import node_object
 from cluster.machinery.meta import Object
 
 UNINITIALIZED = node_object.UNINITIALIZED

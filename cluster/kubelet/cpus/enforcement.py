@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from actors.seams import Clock
-from cluster.kubelet import pod_worker
+from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes.base import Resizable, Resources, Runtime
 from cluster.machinery.meta import Object
 

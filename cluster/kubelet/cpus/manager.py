@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from cluster.kubelet import pod_worker
 from cluster.kubelet.cpus import allocation
 from cluster.kubelet.cpus.allocation import Topology
 from cluster.kubelet.cpus.settings import STRICT, WHOLE_CORES, CpuSettings
+from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.runtimes.base import Resources
 from cluster.kubelet.runtimes.helpers.bundle import write_json

@@ -18,8 +18,8 @@ from cluster.kubelet.devices.allocations import Allocation, Step
 from cluster.kubelet.devices.claims import DevicesNotReady
 from cluster.kubelet.devices.inventory import Inventory
 from cluster.kubelet.devices.kubelet_socket import KubeletSocket
-from cluster.kubelet.node_paths import NodePaths
-from cluster.kubelet.plugin_registry import Plugin, PluginRefused
+from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.host.plugin_registry import Plugin, PluginRefused
 from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.meta import Object
 

@@ -16,7 +16,7 @@ from actors.tasks import Tasks
 from cluster.csi.sockets import Socket
 from cluster.kubelet.devices.claims import DevicesNotReady
 from cluster.kubelet.devices.slices import SliceRemoval
-from cluster.kubelet.plugin_registry import Plugin, PluginRefused
+from cluster.kubelet.host.plugin_registry import Plugin, PluginRefused
 
 if TYPE_CHECKING:
     from cluster.kubelet.devices.dra_driver import DraDriver

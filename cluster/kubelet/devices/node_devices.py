@@ -18,8 +18,8 @@ from cluster.kubelet.devices.health import DeviceHealth
 from cluster.kubelet.devices.pod_resources import PodResources
 from cluster.kubelet.devices.resource_claims import ResourceClaims
 from cluster.kubelet.devices.slices import SliceRemoval
-from cluster.kubelet.node_paths import NodePaths
-from cluster.kubelet.plugin_registry import PluginHandler
+from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.host.plugin_registry import PluginHandler
 from cluster.kubelet.runtimes.base import ContainerSpec
 from cluster.machinery.meta import Object
 

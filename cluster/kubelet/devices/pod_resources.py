@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from actors.seams.clock import Clock
-from cluster.kubelet import pod_worker
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.devices import pod_resources_pb2 as pb
 from cluster.kubelet.devices.claims import Claim
 from cluster.kubelet.devices.kubelet_socket import KubeletSocket
+from cluster.kubelet.pods import pod_worker
 from cluster.machinery.meta import Object
 
 Devices = Callable[[Object, Object], tuple[Mapping[str, Sequence[str]], Sequence[Claim]]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster.kubelet import admission
+from cluster.kubelet.pods import admission
 from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from cluster.kubelet import container_config
+from cluster.kubelet.containers import container_config
 from cluster.kubelet.eviction.disk import Taken, of_folder
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.ranking import Candidate

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from cluster.kubelet import admission
 from cluster.kubelet.eviction.local_storage import binary
 from cluster.kubelet.eviction.thresholds import RESOURCES, Observed, Threshold
+from cluster.kubelet.pods import admission
 from cluster.machinery.meta import Object
 
 CRITICAL_PRIORITY = 2_000_000_000

@@ -11,7 +11,7 @@ from cluster.kubelet.faults.helper_pool import HelperPool
 from cluster.kubelet.faults.lasting import LastingFault, Planner
 from cluster.kubelet.faults.pids import PidExhaustion
 from cluster.kubelet.node import Node
-from cluster.kubelet.pod_runner import PodRunner
+from cluster.kubelet.pods.pod_runner import PodRunner
 
 
 class PodFaults:

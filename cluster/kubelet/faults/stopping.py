@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from actors.errors import ActorError
 from actors.injection import Injection, Undo
-from cluster.kubelet import pod_worker
 from cluster.kubelet.faults.lasting import Plan
 from cluster.kubelet.faults.targets import TargetContainer, TargetPod
+from cluster.kubelet.pods import pod_worker
 
 _KILLED = 128 + signal.SIGKILL
 _KILL_TIMEOUT_S = 20.0

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from actors.errors import ActorError
 from actors.injection import Injection
-from cluster.kubelet import pod_worker
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.node import Node
-from cluster.kubelet.pod_runner import PodRunner
+from cluster.kubelet.pods import pod_worker
+from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.kubelet.runtimes.base import Container, HostProcesses, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import meta

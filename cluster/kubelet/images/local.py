@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from actors.seams import Seams
+from cluster.kubelet.host.node_object import architecture
 from cluster.kubelet.images import settings
 from cluster.kubelet.images.documents import BadImage, ImageConfig
 from cluster.kubelet.images.names import InvalidName, Reference, parse
 from cluster.kubelet.images.pulling import Puller
 from cluster.kubelet.images.roots import Roots
 from cluster.kubelet.images.store import ImageStore, StoredImage
-from cluster.kubelet.node_object import architecture
 from cluster.kubelet.runtimes.images import (
     HOST_IMAGE,
     HOST_NAME,

@@ -13,7 +13,7 @@ from typing import Any
 
 from actors.seams import Clock
 from actors.tasks import Tasks, end
-from cluster.kubelet.backoff import Limits
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images.access import ImageAccess, Secrets
 from cluster.kubelet.images.names import InvalidName, parse
 from cluster.kubelet.runtimes.images import (

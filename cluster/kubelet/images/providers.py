@@ -21,8 +21,8 @@ from cluster.kubelet.images.credentials import fits
 from cluster.kubelet.images.names import Reference
 from cluster.kubelet.images.provider_config import API, Provider, TokenWish
 from cluster.kubelet.images.verification import PullAccount, Source
+from cluster.kubelet.pods.tokens import DEFAULT_S, Tokens
 from cluster.kubelet.runtimes.images import Credentials
-from cluster.kubelet.tokens import DEFAULT_S, Tokens
 from cluster.machinery.cel.clock import parse_duration
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from actors.seams import Clock, Network
-from cluster.kubelet import http_probe
+from cluster.kubelet.probing import http_probe
 
 log = logging.getLogger(__name__)
 

@@ -106,7 +106,7 @@ def _log(record: Record) -> dict[str, Any]:
 
 
 def _nanoseconds(time: str) -> int:
-    from cluster.kubelet.logs import time_of
+    from cluster.kubelet.containers.logs import time_of
 
     whole, _, rest = time.rstrip("Z").partition(".")
     return int(time_of(f"{whole}Z".encode())) * 10**9 + int((rest or "0").ljust(9, "0")[:9])

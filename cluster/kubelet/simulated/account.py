@@ -6,8 +6,8 @@ import heapq
 import ipaddress
 from collections.abc import Mapping
 
-from cluster.kubelet import admission
-from cluster.kubelet.admission import Refusal
+from cluster.kubelet.pods import admission
+from cluster.kubelet.pods.admission import Refusal
 from cluster.machinery import host_ports
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from actors.backoff import exponential_s
-from cluster.kubelet import pod_worker
-from cluster.kubelet.backoff import Backoff, Limits
+from cluster.kubelet.containers.backoff import Backoff, Limits
+from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.life import RUNTIME, Life
 from cluster.machinery import meta

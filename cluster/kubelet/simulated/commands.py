@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from actors.seams import Clock
-from cluster.kubelet.logs import LogOptions
+from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.runtimes.base import Container, ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.interactive import Input, Output, StreamOptions
 from cluster.kubelet.simulated import printed

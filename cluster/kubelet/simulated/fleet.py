@@ -12,8 +12,8 @@ from actors.seams import Seams
 from actors.settings import read
 from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, Informer
-from cluster.kubelet.authorization import DelegatedAuthorization
-from cluster.kubelet.server import anybody
+from cluster.kubelet.serving.authorization import DelegatedAuthorization
+from cluster.kubelet.serving.server import anybody
 from cluster.kubelet.simulated.behaviour import Rule
 from cluster.kubelet.simulated.heartbeats import Heartbeats, Periods
 from cluster.kubelet.simulated.nodes import FLEET

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from actors.seams import Seams
 from cluster.client import Client, Informer, WorkQueue
 from cluster.client.workers import Workers
-from cluster.kubelet import node_object
+from cluster.kubelet.host import node_object
 from cluster.kubelet.simulated import nodes
 from cluster.kubelet.simulated.understood import Node, understood
 from cluster.machinery.meta import Object

@@ -11,9 +11,9 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-from cluster.kubelet import pod_status, pod_worker
-from cluster.kubelet.backoff import Backoff, Limits
-from cluster.kubelet.pod_worker import Finished, Health, Kill, Observed, Start, StartFailure
+from cluster.kubelet.containers.backoff import Backoff, Limits
+from cluster.kubelet.pods import pod_status, pod_worker
+from cluster.kubelet.pods.pod_worker import Finished, Health, Kill, Observed, Start, StartFailure
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.behaviour import Behaviour, Exit, StartError
 from cluster.machinery import meta

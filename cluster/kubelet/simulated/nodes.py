@@ -9,7 +9,7 @@ import ipaddress
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from cluster.kubelet import node_object
+from cluster.kubelet.host import node_object
 from cluster.kubelet.simulated.behaviour import NodeBehaviour, draw
 from cluster.machinery import meta
 from cluster.machinery.meta import Object

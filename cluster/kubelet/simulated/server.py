@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from functools import partial
 
 from actors.seams import Seams
-from cluster.kubelet import logs
+from cluster.kubelet.containers import logs
 from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.server import KubeletServer, May
+from cluster.kubelet.serving.server import KubeletServer, May
 from cluster.kubelet.simulated import metering, printed
 from cluster.kubelet.simulated.commands import SimulatedCommands
 from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE

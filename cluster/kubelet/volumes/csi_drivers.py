@@ -14,7 +14,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, ClientError
 from cluster.csi.sockets import Socket
-from cluster.kubelet.plugin_registry import Plugin, PluginRefused
+from cluster.kubelet.host.plugin_registry import Plugin, PluginRefused
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

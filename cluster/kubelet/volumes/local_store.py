@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 
-from cluster.kubelet.environment import ConfigError
+from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.volumes import mounting
 from cluster.machinery import local_volumes

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from cluster.client import Client
-from cluster.kubelet.environment import ConfigError, expand
+from cluster.kubelet.containers.environment import ConfigError, expand
 from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.stats.snapshot import VolumeUsage
 from cluster.kubelet.volumes import claims, growth, mounting, ownership, payload, sub_paths, written

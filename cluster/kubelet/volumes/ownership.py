@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import stat
 
-from cluster.kubelet import pod_worker
+from cluster.kubelet.pods import pod_worker
 from cluster.machinery.meta import Object
 
 _FOLDER_BITS = stat.S_ISGID | 0o770

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster.kubelet import downward, tokens
-from cluster.kubelet.environment import ConfigError, data_of
+from cluster.kubelet.containers import downward
+from cluster.kubelet.containers.environment import ConfigError, data_of
+from cluster.kubelet.pods import tokens
 from cluster.kubelet.volumes import ownership
 from cluster.kubelet.volumes.atomic_writer import File
 from cluster.machinery.meta import Object

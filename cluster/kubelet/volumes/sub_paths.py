@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import stat
 
-from cluster.kubelet.environment import ConfigError
+from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.volumes import mounting
 
 _STEP = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC

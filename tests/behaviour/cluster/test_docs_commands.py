@@ -39,7 +39,7 @@ PRINTS = {
 }
 # The test that runs each of these commands, or the reason why none does.
 ELSEWHERE = {
-    "tests/behaviour/test_ray_jobs.py": [
+    "tests/behaviour/hosts/test_ray_jobs.py": [
         "ray job submit -- raykube up --ray-address auto --nodes auto",
     ],
     "tests/behaviour/cluster/conftest.py": ["raykube up --wait 15m", "raykube up --retain"],
@@ -112,23 +112,25 @@ ELSEWHERE = {
         "raykube store members",
         "raykube store replace-member store-1",
     ],
-    "tests/behaviour/test_hosts.py": [
+    "tests/behaviour/hosts/test_hosts.py": [
         "ray start --head",
         "ray start --address=A:6379",
         "raykube up --ray-address auto --nodes auto",
         "raykube kubeconfig --ray-address auto > ~/.kube/config",
         "raykube kill node-1 --power-off",
     ],
-    "tests/behaviour/test_image_sources.py": ["raykube image load docker:app:1 containerd:db:2"],
+    "tests/behaviour/containers/test_image_sources.py": [
+        "raykube image load docker:app:1 containerd:db:2"
+    ],
     "tests/unit/kubelet/images/test_store.py": ["raykube image load app.tar"],
-    "tests/behaviour/test_machines_that_change.py": ["raykube down --all"],
-    "tests/behaviour/test_ray_growth.py": [
+    "tests/behaviour/hosts/test_machines_that_change.py": ["raykube down --all"],
+    "tests/behaviour/hosts/test_ray_growth.py": [
         "raykube up --ray-address auto --nodes 1 --max-nodes 10",
     ],
     "tests/behaviour/cloud/test_cloud_aws.py": [
         "raykube up --ray-address auto --cloud-provider aws --cloud-config aws.yaml",
     ],
-    "tests/behaviour/test_emulated_hosts.py": [
+    "tests/behaviour/hosts/test_emulated_hosts.py": [
         "raykube hosts create 3",
         "raykube hosts run 1 raykube up --ray-address auto --nodes auto --api-servers 3",
         "raykube hosts run 1 kubectl get nodes",
@@ -166,7 +168,7 @@ ELSEWHERE = {
     ],
     "tests/unit/machinery/test_tables.py": ["scripts/generate-tables"],
     "needs the source of Kubernetes": ["scripts/read-api-facts KUBERNETES_SOURCE"],
-    "tests/behaviour/test_envtest.py": [
+    "tests/behaviour/tools/test_envtest.py": [
         "export KUBEBUILDER_ASSETS=$(raykube envtest path)",
         'eval "$(raykube envtest env)"',
     ],

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from actors.seams import system_seams
-from cluster.kubelet import http_probe
+from cluster.kubelet.probing import http_probe
 
 HOST = "127.77.9.1"
 

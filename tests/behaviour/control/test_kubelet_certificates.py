@@ -8,10 +8,10 @@ import pytest
 
 from cluster import pki
 from cluster.client import Client, ClientConfig
-from cluster.kubelet import rotation
-from cluster.kubelet.certificate_files import CertificateFile
-from cluster.kubelet.rotation import REQUESTS, RequestDenied, Rotation
-from cluster.kubelet.server import KubeletServer
+from cluster.kubelet.serving import certificate_rotation
+from cluster.kubelet.serving.certificate_files import CertificateFile
+from cluster.kubelet.serving.certificate_rotation import REQUESTS, RequestDenied, Rotation
+from cluster.kubelet.serving.server import KubeletServer
 
 ME = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
 WHO = "selfsubjectreviews.authentication.k8s.io"
@@ -49,7 +49,7 @@ def test_a_client_certificate_is_renewed_and_connections_move_over(control_plane
             client.use_certificate(pair.cert, pair.key)
             used.put_nowait(pair)
 
-        rotated = Rotation(client, plane.seams, file, rotation.client("n1"), use)
+        rotated = Rotation(client, plane.seams, file, certificate_rotation.client("n1"), use)
         task = asyncio.create_task(rotated.run())  # At 92% of its lifetime it is due.
         pair = await used.get()
         assert pair.ends_s > file.current().begins_s + 300 * 86400
@@ -95,10 +95,10 @@ def test_a_server_gets_the_names_of_its_node_and_no_others(control_plane, make):
             def use(pair):
                 server.use_certificate(pair.cert, pair.key)
 
-            wanted = rotation.serving("n1", ("127.0.0.1", "n1"))
+            wanted = certificate_rotation.serving("n1", ("127.0.0.1", "n1"))
             await Rotation(client, plane.seams, file, wanted, use).renew()
             assert await shown() == "system:node:n1"
-            others = rotation.serving("n1", ("127.0.0.1", "api.example.com"))
+            others = certificate_rotation.serving("n1", ("127.0.0.1", "api.example.com"))
             refused = Rotation(client, plane.seams, file, others, use)
             task = asyncio.create_task(refused.renew())
 

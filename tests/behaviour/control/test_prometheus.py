@@ -8,7 +8,7 @@ from pathlib import Path
 import yaml
 
 from actors import tls
-from cluster.kubelet import http_probe
+from cluster.kubelet.probing import http_probe
 
 sys.path.insert(0, str(Path(__file__).parent))
 from collectors import Prometheus, VictoriaMetrics

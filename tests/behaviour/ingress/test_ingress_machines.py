@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from patience import eventually, seconds, timeout
 
-sys.path.insert(0, str(Path(__file__).parents[1]))
+sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from ray_machines import NEEDS, Machine
 
-from cluster.testing.hosts import quick
+from cluster.harness.hosts import quick
 
 pytestmark = [
     *NEEDS,

@@ -11,11 +11,11 @@ from dnslib import RCODE
 
 from actors.simulation.patching import Patch, replace, several
 from cluster.dns.server import UdpServer
-from cluster.kubelet import probes
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.eviction.thresholds import Threshold
 from cluster.kubelet.kubelet import Kubelet
-from cluster.kubelet.prober import ContainerProber
+from cluster.kubelet.probing import probes
+from cluster.kubelet.probing.prober import ContainerProber
 from cluster.kubelet.runtimes.process import ProcessRuntime
 
 AT_ONCE = 5

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.chaos.draining import MIRROR, has_to_go
-from cluster.kubelet.node_object import CORDONED_UNTIL, is_cordon_over
+from cluster.kubelet.host.node_object import CORDONED_UNTIL, is_cordon_over
 from cluster.machinery import meta
 
 

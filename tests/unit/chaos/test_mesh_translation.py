@@ -11,8 +11,8 @@ import yaml
 from cluster.chaos.experiment import Experiment, moments
 from cluster.chaos.mesh import access, translation
 from cluster.chaos.mesh.activations import Activations
-from cluster.cli import experiment_files
 from cluster.cli.errors import CommandError
+from cluster.cli.experiments import experiment_files
 
 MIDNIGHT_S = 20_000 * 86400.0
 WEB = {"mode": "one", "selector": {"labelSelectors": {"app": "web"}}}

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.cli import clusters
+from cluster.cli.directory import clusters
 
 
 @pytest.fixture(autouse=True)

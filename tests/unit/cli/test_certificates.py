@@ -12,16 +12,17 @@ from cryptography import x509
 
 from actors.group import KEPT, write_files
 from cluster import pki
-from cluster.cli import kubeconfig, renewal, restarting
-from cluster.cli.certificates import certificates
-from cluster.cli.renewal import Certificate, using
+from cluster.cli.directory import kubeconfig
+from cluster.cli.lifecycle import certificate_renewal, rolling_restart
+from cluster.cli.lifecycle.certificate_renewal import Certificate, using
+from cluster.cli.lifecycle.certificates import certificates
 from cluster.compose import ClusterSpec
 
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterSpec:
     found = ClusterSpec(name="c", folder=str(tmp_path), network=18)
-    monkeypatch.setattr(renewal.clusters, "load", lambda name: found)
+    monkeypatch.setattr(certificate_renewal.clusters, "load", lambda name: found)
     authority = pki.Authority.create("ca")
     (tmp_path / "pki").mkdir()
 
@@ -38,7 +39,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterSpec:
     save("api-server-0", authority.issue("kube-apiserver", names=["127.0.0.1", "kubernetes"]))
     admin = authority.issue("kubernetes-admin", ["system:masters"])
     monkeypatch.undo()
-    monkeypatch.setattr(renewal.clusters, "load", lambda name: found)
+    monkeypatch.setattr(certificate_renewal.clusters, "load", lambda name: found)
     config = kubeconfig.build("c", "https://127.0.0.1:1", authority.pair.certificate, admin)
     kubeconfig.write(tmp_path / "kubeconfig", config)
     (tmp_path / "actors").write_text("store-0\napi-server-0")
@@ -62,11 +63,11 @@ def test_what_ends_soon_is_renewed_for_the_same_names(
 ) -> None:
     restarted: list[str] = []
     monkeypatch.setattr(
-        restarting, "restart", lambda _cluster, actor, _wait: restarted.append(actor)
+        rolling_restart, "restart", lambda _cluster, actor, _wait: restarted.append(actor)
     )
-    before = {each.name: each for each in renewal.found(cluster)}
+    before = {each.name: each for each in certificate_renewal.found(cluster)}
     run("renew", "--quiet")
-    after = {each.name: each for each in renewal.found(cluster)}
+    after = {each.name: each for each in certificate_renewal.found(cluster)}
     year = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=300)
     assert all(each.ends > year for each in after.values())
     assert before["store-client"] == after["store-client"]

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.cli import chaos_commands, clusters
+from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
+from cluster.cli.experiments import chaos_commands
 from cluster.cli.main import cli
 
 

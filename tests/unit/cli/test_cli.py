@@ -15,10 +15,13 @@ from actors.hosts import ray as ray_host
 from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import clusters, kubeconfig, options, pod_networks, starting
+from cluster.cli import options
+from cluster.cli.creation import pod_networks
+from cluster.cli.directory import clusters, kubeconfig
 from cluster.cli.errors import EXISTS, INTERRUPTED, NO_CLUSTER, USAGE, CommandError
+from cluster.cli.lifecycle import startup
+from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.progress import Progress
-from cluster.cli.starting import Deadline
 from cluster.pki import Authority, KeyPair
 
 LAPTOP = Machine("127.0.0.2", "local", "0" * 8, {"CPU": 2.0})
@@ -183,7 +186,7 @@ def test_what_is_not_ready_is_named_with_its_reason(tmp_path):
 
     picture = {"store-0": {"ready": True}, "node-0": {"ready": False, "detail": "no lease yet"}}
     discovery.publish(str(tmp_path), picture)
-    lines = starting.unready(str(tmp_path), ["store-0", "node-0", "node-1"])
+    lines = startup.unready(str(tmp_path), ["store-0", "node-0", "node-1"])
     assert lines == ["  node-0: no lease yet", "  node-1: unknown"]
 
 
@@ -235,7 +238,7 @@ def test_ray_is_imported_with_the_token_of_the_new_head_in_its_environment(monke
 
     monkeypatch.setattr(importlib, "import_module", note)
     monkeypatch.setattr(ray_head, "start", lambda *_arguments, **_options: imported.wait(60))
-    starting._start_head(cluster, Deadline(60.0))
+    startup._start_head(cluster, Deadline(60.0))
     assert seen == [("ray", "token", f"{cluster.folder}/ray-token")]
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from cluster.cli import clusters
+from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
 

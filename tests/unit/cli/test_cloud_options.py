@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster.cli import cloud, main, settings_files, up
+from cluster.cli import main
+from cluster.cli.creation import cloud, settings_files, up
+from cluster.cli.creation.up_options import UpOptions
 from cluster.cli.errors import CommandError
-from cluster.cli.up_options import UpOptions
 from cluster.compose import ClusterSpec
 
 

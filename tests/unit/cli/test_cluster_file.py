@@ -10,10 +10,12 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cluster.cli import cluster_file, clusters, main, up
+from cluster.cli import main
+from cluster.cli.creation import cluster_file, up
+from cluster.cli.creation.kind_file import CONTROL_PLANE
+from cluster.cli.creation.up_options import UpOptions
+from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, CommandError
-from cluster.cli.kind_file import CONTROL_PLANE
-from cluster.cli.up_options import UpOptions
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
 
 OURS = "apiVersion: raykube.dev/v1alpha1\nkind: Cluster\n"
@@ -24,7 +26,7 @@ KINDS = "apiVersion: kind.x-k8s.io/v1alpha4\nkind: Cluster\n"
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
-    monkeypatch.setattr(up.starting, "start", lambda *_, **__: pytest.fail("a cluster starts"))
+    monkeypatch.setattr(up.startup, "start", lambda *_, **__: pytest.fail("a cluster starts"))
     (tmp_path / "project").mkdir()
 
 

@@ -14,19 +14,13 @@ from actors.errors import HostUnavailable
 from actors.fencing import Term
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import (
-    clusters,
-    elsewhere,
-    forwarding,
-    limits,
-    machines,
-    spec_file,
-    starting,
-    status,
-    supervisors,
-)
-from cluster.cli.elsewhere import Need
+from cluster.cli import timeouts
+from cluster.cli.directory import clusters, host_records, spec_file
 from cluster.cli.errors import NOT_READY, STOPPED, CommandError
+from cluster.cli.inspection import status
+from cluster.cli.lifecycle import startup, supervisors
+from cluster.cli.multihost import forwarding, host_selection
+from cluster.cli.multihost.host_selection import Need
 from cluster.compose import backups, copies, per_host
 from cluster.compose.standby import MISSING_S, needs_successor
 
@@ -38,8 +32,8 @@ def primary() -> compose.ClusterSpec:
     """A cluster as `up` on host A leaves it."""
     cluster = clusters.save(replace(clusters.create("one"), home=A.pin))
     plan = compose.plan(cluster, [A, B, C])
-    starting.save(cluster, plan, "auto")
-    machines.remember(cluster.folder, plan, [A, B, C], A)
+    startup.save(cluster, plan, "auto")
+    host_records.remember(cluster.folder, plan, [A, B, C], A)
     supervisors.prepare(cluster, plan)
     return cluster
 
@@ -79,7 +73,7 @@ def test_a_successor_demotes_only_earlier_terms_of_the_same_cluster(
 ) -> None:
     copies.promote(standby, copies.read(standby), B.pin, B.address)
     assert clusters.load("one").home == B.pin
-    assert [each.machine for each in machines.recall(standby) if each.here] == [B]
+    assert [each.machine for each in host_records.recall(standby) if each.here] == [B]
     assert copies.version(standby) == copies.version(primary.folder)
     term, cluster = replica.begin_term(standby, B.pin), replica.read_term(standby)[1]
     copies.demote(standby, Term(9, B.pin), cluster)
@@ -89,14 +83,14 @@ def test_a_successor_demotes_only_earlier_terms_of_the_same_cluster(
     assert spec_file.read(Path(primary.folder)) == primary
     copies.demote(primary.folder, term, cluster)
     assert copies.offer(primary.folder) is None
-    assert not elsewhere.runs_here(primary.folder, Need.COPY, is_directed=False)
+    assert not host_selection.runs_here(primary.folder, Need.COPY, is_directed=False)
 
 
 def test_only_reading_commands_trust_a_replica_and_only_while_it_is_maintained(
     primary: compose.ClusterSpec, standby: str
 ) -> None:
     def local(folder: str) -> list[Need]:
-        return [need for need in Need if elsewhere.runs_here(folder, need, is_directed=False)]
+        return [need for need in Need if host_selection.runs_here(folder, need, is_directed=False)]
 
     assert local(primary.folder) == []  # No supervisor runs here, so it may have moved.
     assert local(standby) == []
@@ -106,8 +100,8 @@ def test_only_reading_commands_trust_a_replica_and_only_while_it_is_maintained(
 
 def test_ray_address_never_selects_a_private_cluster_of_the_same_name() -> None:
     folder = clusters.create("private").folder
-    assert elsewhere.runs_here(folder, Need.END, is_directed=False)
-    assert not elsewhere.runs_here(folder, Need.END, is_directed=True)
+    assert host_selection.runs_here(folder, Need.END, is_directed=False)
+    assert not host_selection.runs_here(folder, Need.END, is_directed=True)
     assert copies.offer(folder) is None
 
 
@@ -199,7 +193,7 @@ def test_files_of_a_forwarded_command_arrive_only_when_it_has_ended(tmp_path: Pa
 
 
 def test_a_call_that_never_returns_is_abandoned(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "abandoned", type(limits.abandoned)())
+    monkeypatch.setattr(timeouts, "abandoned", type(timeouts.abandoned)())
     with pytest.raises(HostUnavailable, match="the call timed out"):
-        limits.within(0.01, "the call", limits.abandoned.wait)
-    assert limits.abandoned.is_set()
+        timeouts.within(0.01, "the call", timeouts.abandoned.wait)
+    assert timeouts.abandoned.is_set()

@@ -8,8 +8,11 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import clusters, elsewhere, forwarding, logs, lost, sharing, store_moving
+from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
+from cluster.cli.inspection import logs, status_warnings
+from cluster.cli.multihost import forwarding, host_selection, shared_hosts
+from cluster.cli.store import store_relocation
 
 A, B, C = (Machine(f"10.0.0.{n}", "", str(n), {}) for n in (1, 2, 3))
 
@@ -19,13 +22,13 @@ def test_a_machine_with_a_part_of_a_cluster_knows_where_its_folder_is() -> None:
     (node,) = [a for a in compose.plan(spec, [A, B]).actors if a.name == "node-1"]
     written = {path: content for path, content in node.files}
     path = clusters.folder("one") / compose.HOME
-    folder, need = spec.folder, elsewhere.Need.SUPERVISOR
-    assert elsewhere.runs_here(folder, need, is_directed=False)  # to report that there is none
+    folder, need = spec.folder, host_selection.Need.SUPERVISOR
+    assert host_selection.runs_here(folder, need, is_directed=False)  # to report that there is none
     path.parent.mkdir(parents=True)
     path.write_bytes(written[str(path)])
-    assert not elsewhere.runs_here(folder, need, is_directed=False)
+    assert not host_selection.runs_here(folder, need, is_directed=False)
     (path.parent / "cluster.json").touch()
-    assert elsewhere.runs_here(folder, need, is_directed=False)
+    assert host_selection.runs_here(folder, need, is_directed=False)
 
 
 @pytest.mark.parametrize("given", [["--ray-address", "auto"], ["--ray-address=auto"]])
@@ -45,8 +48,8 @@ def test_a_log_is_read_from_its_end(tmp_path: Path) -> None:
 
 
 def test_a_member_moves_to_the_machine_with_the_fewest() -> None:
-    assert store_moving.choose([A, B], [A, B, C]) == C
-    assert store_moving.choose([A, B], [B, A]) == A
+    assert store_relocation.choose([A, B], [A, B, C]) == C
+    assert store_relocation.choose([A, B], [B, A]) == A
 
 
 def test_a_member_that_moved_is_planned_on_its_new_machine_and_the_others_stay() -> None:
@@ -60,16 +63,16 @@ def test_status_names_a_lost_machine_with_what_to_do() -> None:
     kinds = {"store-1": "store", "node-1": "node", "api-server-1": "api-server"}
     picture = {name: {**entry, "kind": kind} for name, kind in kinds.items()}
     picture["store-0"] = {"host": A.pin, "phase": "running", "kind": "store"}
-    first, then = lost.away(picture)
+    first, then = status_warnings.away(picture)
     assert first.startswith("10.0.0.2 has left the Ray cluster, with api-server-1, node-1, store-1")
     assert "raykube replace-machine 10.0.0.2" in then
-    assert not list(lost.away({"store-0": picture["store-0"]}))
+    assert not list(status_warnings.away({"store-0": picture["store-0"]}))
 
 
 def test_a_cluster_takes_a_network_that_no_other_one_has_on_any_of_its_machines() -> None:
-    assert sharing.free_network(16, {18}) == 16
-    assert sharing.free_network(16, {16, 18}) == 20
+    assert shared_hosts.free_network(16, {18}) == 16
+    assert shared_hosts.free_network(16, {16, 18}) == 20
     with pytest.raises(CommandError, match="no free network"):
-        sharing.free_network(16, set(clusters.NETWORKS))
+        shared_hosts.free_network(16, set(clusters.NETWORKS))
     first, second = clusters.create("one"), clusters.create("two")
-    assert sharing.networks(second.folder, False) == [first.network]
+    assert shared_hosts.networks(second.folder, False) == [first.network]

@@ -10,8 +10,9 @@ import pytest
 from actors.hosts import ray as ray_host
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import clusters, down, machines
+from cluster.cli.directory import clusters, host_records
 from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import down
 
 ONE, TWO = Machine("10.1.0.1", "a", "1", {}), Machine("10.1.0.2", "b", "2", {})
 
@@ -35,7 +36,7 @@ def cleaned(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.fixture
 def cluster() -> compose.ClusterSpec:
     made = clusters.create("one")
-    machines.remember(made.folder, compose.plan(made, [ONE, TWO]), [ONE, TWO], ONE)
+    host_records.remember(made.folder, compose.plan(made, [ONE, TWO]), [ONE, TWO], ONE)
     Path(made.path("ray-address")).write_text("10.1.0.1:6379")
     return made
 

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from cluster.cli import clusters, export_logs, kind_verbs
+from cluster.cli import kind_verbs
+from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
+from cluster.cli.inspection import export_logs
 from cluster.cli.main import cli
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.cli import proxy_modes
+from cluster.cli.creation import proxy_modes
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network.node_network import NodeNetwork

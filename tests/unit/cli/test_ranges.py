@@ -6,7 +6,7 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import ranges
+from cluster.cli.creation import ranges
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability

@@ -8,11 +8,11 @@ import pytest
 
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import real_nodes
 from cluster.cli.errors import CommandError
+from cluster.cli.nodes import real_nodes
 from cluster.compose import ClusterSpec, published_ports
 from cluster.compose.node_options import Label, Mount, PortMapping, Taint
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.host.node_paths import NodePaths
 
 CLUSTER = ClusterSpec("one", "/var/lib/one", 16, members=1, nodes=4, pod_networks=True)
 HOSTS = [Machine(f"192.0.2.{number}", "", str(number), {}) for number in (1, 2, 3)]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.cli import settings_files
+from cluster.cli.creation import settings_files
 from cluster.cli.errors import CommandError
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from actors import discovery
 from actors.component import ActorSpec
-from cluster.cli.replace_machine import Lost
+from cluster.cli.multihost.replace_machine import Lost
 from cluster.compose import ClusterSpec
 
 KINDS = {"store-0": "store", "store-1": "store", "api-server-0": "api-server",

@@ -13,8 +13,10 @@ import pytest
 from actors import control, discovery
 from actors.placement import Machine
 from cluster import compose
-from cluster.cli import clusters, key_files, machines, moving, start, state, status, unit
+from cluster.cli.directory import clusters, host_records, key_files, relocation, state
 from cluster.cli.errors import STOPPED, USAGE, CommandError
+from cluster.cli.inspection import status
+from cluster.cli.lifecycle import start, systemd_unit
 
 ONE, TWO = Machine("10.1.0.1", "", "1", {}), Machine("10.1.0.2", "", "2", {})
 
@@ -48,7 +50,7 @@ def test_a_cluster_is_found_where_its_folder_is_now(home: Path) -> None:
     record.parent.mkdir(parents=True)
     former = str(home / "one")
     record.write_text(json.dumps({"path": f"{former}/nodes", "other": f"{former}-2", "size": 1}))
-    moving.follow(cluster)
+    relocation.follow(cluster)
     found = json.loads(record.read_text())
     assert found == {"path": f"{cluster.folder}/nodes", "other": f"{former}-2", "size": 1}
 
@@ -73,30 +75,30 @@ def test_a_missing_key_is_named_before_anything_is_started() -> None:
 def test_components_return_to_the_machines_of_their_disks_whatever_ids_ray_gives_them() -> None:
     cluster = clusters.create("one")
     plan = compose.plan(cluster, [ONE, TWO])
-    machines.remember(cluster.folder, plan, [ONE, TWO], ONE)
+    host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
     again = [replace(TWO, node_id="8"), Machine("10.1.0.3", "", "3", {}), replace(ONE, node_id="9")]
-    known = machines.recall(cluster.folder)
-    assert machines.return_to(known, again) == [again[2], again[0]]
+    known = host_records.recall(cluster.folder)
+    assert host_records.return_to(known, again) == [again[2], again[0]]
     assert [each.here for each in known] == [True, False]
 
 
 def test_a_cluster_starts_without_a_machine_unless_most_of_its_store_is_there() -> None:
     cluster = clusters.create("one", api_servers=2)
     plan = compose.plan(cluster, [ONE, TWO])
-    machines.remember(cluster.folder, plan, [ONE, TWO], ONE)
-    used = machines.return_to(machines.recall(cluster.folder), [ONE])
+    host_records.remember(cluster.folder, plan, [ONE, TWO], ONE)
+    used = host_records.return_to(host_records.recall(cluster.folder), [ONE])
     assert [machine.away for machine in used] == [False, True]
     without = compose.plan(cluster, used)
-    machines.check(without)
+    host_records.check(without)
     assert [one.address for one in without.layout.members] == [
         ONE.address,
         TWO.address,
         ONE.address,
     ]
     assert {one.address for one in without.layout.api_servers} == {ONE.address}
-    used = machines.return_to(machines.recall(cluster.folder), [TWO])
+    used = host_records.return_to(host_records.recall(cluster.folder), [TWO])
     with pytest.raises(CommandError, match=ONE.address) as refused:
-        machines.check(compose.plan(cluster, used))
+        host_records.check(compose.plan(cluster, used))
     assert "ray start" in refused.value.hint
 
 
@@ -131,7 +133,7 @@ def test_a_unit_for_systemd_starts_and_stops_the_cluster_in_its_own_home(
     home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     clusters.create("one")
-    unit.run("one")
+    systemd_unit.run("one")
     printed = capsys.readouterr().out
     settings = configparser.ConfigParser(interpolation=None, strict=False)
     settings.optionxform = str  # type: ignore[assignment,method-assign]

@@ -12,7 +12,7 @@ import pytest
 
 from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
-from cluster.cli.store_replace import Replacement
+from cluster.cli.store.store_replace import Replacement
 from cluster.compose.store_access import Place
 from raftstore.client import StoreClient
 from raftstore.types import ALL_FROM

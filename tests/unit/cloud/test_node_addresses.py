@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.cloud.controllers import instances
-from cluster.kubelet import node_object
+from cluster.kubelet.host import node_object
 
 IPV4 = {"type": "InternalIP", "address": "192.0.2.1"}
 IPV6 = {"type": "InternalIP", "address": "fd00::101"}

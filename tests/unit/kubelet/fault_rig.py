@@ -24,7 +24,7 @@ from cluster.kubelet.faults.helpers.serving import NAME
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.reap import reap
 
-sys.path.append(str(Path(__file__).parents[2] / "behaviour"))
+sys.path.append(str(Path(__file__).parents[2] / "behaviour/support"))
 import containerd
 import dockerd
 

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from patience import seconds
 
+from cluster.kubelet.allocation.resources import Swap, of_container
 from cluster.kubelet.cgroups import allowance, delegation, detection, resources
 from cluster.kubelet.cgroups.limits import (
     UNLIMITED,
@@ -25,7 +26,6 @@ from cluster.kubelet.cgroups.limits import (
 )
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.resources import Swap, of_container
 from cluster.kubelet.runtimes.base import Resources
 
 MIB = 1 << 20

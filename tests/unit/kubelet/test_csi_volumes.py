@@ -12,7 +12,7 @@ from typing import Any, cast
 import pytest
 
 from cluster.csi import csi_pb2 as pb
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.volumes.manager import NotMounted, VolumeManager
 from cluster.kubelet.volumes.plugins.csi import Csi
 from cluster.kubelet.volumes.plugins.csi_facts import CsiFacts

@@ -12,7 +12,7 @@ from cluster.kubelet.devices import allocations, cdi
 from cluster.kubelet.devices.allocations import Allocation, Step
 from cluster.kubelet.devices.inventory import GRACE_S, Inventory
 from cluster.kubelet.devices.slices import SliceRemoval
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount
 
 Object = dict[str, Any]

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet import machine, node_object
 from cluster.kubelet.eviction import disk, local_storage, measured, ranking, thresholds
 from cluster.kubelet.eviction.disk import Taken
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.thresholds import Observed, Threshold
+from cluster.kubelet.host import host_info, node_object
 from cluster.kubelet.runtimes.base import Usage
 
 MIB = 1 << 20
@@ -171,7 +171,7 @@ def test_what_is_reserved_and_kept_free_is_not_offered_to_pods() -> None:
     capacity = {"cpu": "2", "memory": "1Gi", "pods": "110", "ephemeral-storage": "100Gi"}
     hard = thresholds.parse({})
     kept = thresholds.kept_free(hard, capacity)
-    found = machine.allocatable(capacity, [{"cpu": "100m", "memory": "24Mi"}, kept])
+    found = host_info.allocatable(capacity, [{"cpu": "100m", "memory": "24Mi"}, kept])
     assert found["cpu"] == "1900m"
     assert found["memory"] == "921600Ki"
     assert found["ephemeral-storage"] == "99614720Ki"

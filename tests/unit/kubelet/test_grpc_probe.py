@@ -11,7 +11,7 @@ import pytest
 from grpc import aio
 from patience import seconds
 
-from cluster.kubelet import grpc_probe
+from cluster.kubelet.probing import grpc_probe
 
 ANSWERS = {b"": b"\x08\x01", b"\x0a\x03bad": b"\x08\x02", b"\x0a\x03new": b""}
 

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from actors.seams import system_seams
-from cluster.kubelet import http_probe
+from cluster.kubelet.probing import http_probe
 
 REDIRECTS = {
     "/near": "/sick?x=1",

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from actors.seams import system_seams
-from cluster.kubelet import authorization
-from cluster.kubelet.authorization import DelegatedAuthorization
-from cluster.kubelet.http_server import Request
+from cluster.kubelet.serving import authorization
+from cluster.kubelet.serving.authorization import DelegatedAuthorization
+from cluster.kubelet.serving.http_server import Request
 
 
 class Reviews:

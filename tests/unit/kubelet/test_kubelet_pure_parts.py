@@ -11,17 +11,10 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
-from cluster.kubelet import (
-    container_config,
-    downward,
-    env_files,
-    environment,
-    logs,
-    sandbox,
-    sysctls,
-)
-from cluster.kubelet.environment import ConfigError
-from cluster.kubelet.logs import LogOptions
+from cluster.kubelet.containers import container_config, downward, env_files, environment, logs
+from cluster.kubelet.containers.environment import ConfigError
+from cluster.kubelet.containers.logs import LogOptions
+from cluster.kubelet.pods import sandbox, sysctls
 from cluster.kubelet.volumes import atomic_writer, payload
 from cluster.kubelet.volumes.atomic_writer import File
 

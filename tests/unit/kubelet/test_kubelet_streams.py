@@ -23,7 +23,7 @@ from actors.seams import system_seams
 from cluster.kubelet.runtimes.base import Container, ContainerSpec
 from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.kubelet.runtimes.reap import reap
-from cluster.kubelet.server import KubeletServer
+from cluster.kubelet.serving.server import KubeletServer
 from cluster.kubelet.streams import remote_command, routes
 from cluster.streaming.link import Link
 from cluster.streaming.spdy import frames

@@ -4,8 +4,8 @@ import asyncio
 from typing import Any
 
 from actors.seams import system_seams
-from cluster.kubelet import tokens
-from cluster.kubelet.tokens import Tokens
+from cluster.kubelet.pods import tokens
+from cluster.kubelet.pods.tokens import Tokens
 from cluster.kubelet.volumes import payload
 from cluster.machinery import meta
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet import user_ranges
 from cluster.kubelet.cgroups import swap
+from cluster.kubelet.pods import user_ranges
 from cluster.kubelet.runtimes.base import (
     AppArmor,
     ContainerSpec,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cluster.kubelet import log_links
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.containers import log_links
+from cluster.kubelet.host.node_paths import NodePaths
 
 POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}}
 

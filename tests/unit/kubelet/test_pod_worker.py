@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from cluster.kubelet import backoff, pod_status, pod_worker, probes
-from cluster.kubelet.backoff import Backoff, Limits
-from cluster.kubelet.pod_worker import (
+from cluster.kubelet.containers import backoff
+from cluster.kubelet.containers.backoff import Backoff, Limits
+from cluster.kubelet.pods import pod_status, pod_worker
+from cluster.kubelet.pods.pod_worker import (
     Decision,
     Finished,
     Health,
@@ -16,6 +17,7 @@ from cluster.kubelet.pod_worker import (
     Start,
     StartFailure,
 )
+from cluster.kubelet.probing import probes
 from cluster.kubelet.runtimes.base import Container
 
 NOW_S = 1_767_225_600.0  # 2026-01-01T00:00:00Z

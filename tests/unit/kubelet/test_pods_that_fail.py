@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from kubelet_rig import Rig, run
 
-from cluster.kubelet import pod_worker
+from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.volumes.plugins.empty_dir import EmptyDir
 
 DECIDE = pod_worker.decide

@@ -15,9 +15,9 @@ import pytest
 from actors.errors import HostUnavailable
 from actors.seams.clock import SystemClock
 from actors.simulation.loop import VirtualLoop
-from cluster.kubelet import pod_reservation, ray_resources
-from cluster.kubelet.ray_resources import GPU
-from cluster.kubelet.reservations import HostFull, NotReserved, Reservations
+from cluster.kubelet.allocation import pod_reservation, ray_resources
+from cluster.kubelet.allocation.ray_resources import GPU
+from cluster.kubelet.allocation.reservations import HostFull, NotReserved, Reservations
 from cluster.kubelet.runtimes.base import ContainerSpec
 
 Bundle = Mapping[str, float]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.kubelet import admission, resizing, resource_status
-from cluster.kubelet.resizing import AllocatedResources
+from cluster.kubelet.allocation import resizing, resource_status
+from cluster.kubelet.allocation.resizing import AllocatedResources
+from cluster.kubelet.pods import admission
 
 
 def pod(cpu: str, memory: str = "64Mi", **container: Any) -> dict[str, Any]:

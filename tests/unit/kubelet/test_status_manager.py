@@ -8,7 +8,7 @@ from typing import Any
 
 from actors.seams import system_seams
 from cluster.client import Client, ClientConfig
-from cluster.kubelet.status_manager import StatusManager
+from cluster.kubelet.pods.status_manager import StatusManager
 
 LONG_S = 3600.0
 CREATING, RUNNING = {"phase": "Pending"}, {"phase": "Running"}

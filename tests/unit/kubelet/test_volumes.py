@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from patience import eventually
 
-from cluster.kubelet import tokens
-from cluster.kubelet.environment import ConfigError
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.containers.environment import ConfigError
+from cluster.kubelet.host.node_paths import NodePaths
+from cluster.kubelet.pods import tokens
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.volumes import mounting, ownership, sub_paths, written

@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from actors.placement import Machine, same
-from cluster.kubelet import admission, node_object, ray_resources
+from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.host import node_object
+from cluster.kubelet.pods import admission
 from cluster.machinery import meta, node_matching, node_selector
 from cluster.machinery.meta import Object
 

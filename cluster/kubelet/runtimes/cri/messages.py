@@ -7,6 +7,7 @@ import signal
 from typing import Any
 
 from cluster.kubelet.cgroups import swap
+from cluster.kubelet.pods.user_ranges import LENGTH
 from cluster.kubelet.runtimes.base import (
     Container,
     ContainerSpec,
@@ -18,7 +19,6 @@ from cluster.kubelet.runtimes.base import (
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
 from cluster.kubelet.runtimes.images import Credentials, Image
 from cluster.kubelet.runtimes.seccomp_profiles import file_of
-from cluster.kubelet.user_ranges import LENGTH
 
 POD_UID, POD_NAME = "io.kubernetes.pod.uid", "io.kubernetes.pod.name"
 POD_NAMESPACE, CONTAINER_NAME = "io.kubernetes.pod.namespace", "io.kubernetes.container.name"

@@ -6,7 +6,7 @@ import base64
 import json
 
 from cluster.client import Client, Informer
-from cluster.kubelet.tokens import DEFAULT_S, Tokens
+from cluster.kubelet.pods.tokens import DEFAULT_S, Tokens
 from cluster.kubelet.volumes.plugin import NotReady, Object, VolumeSpec
 from cluster.machinery.status import ApiError
 

@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
-from cluster.kubelet.environment import ConfigError
+from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.runtimes import records
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec

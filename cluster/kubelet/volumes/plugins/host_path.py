@@ -7,8 +7,8 @@ import contextlib
 import os
 import stat
 
-from cluster.kubelet.environment import ConfigError
-from cluster.kubelet.node_paths import NodePaths
+from cluster.kubelet.containers.environment import ConfigError
+from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 

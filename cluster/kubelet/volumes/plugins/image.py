@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import os
 
-from cluster.kubelet.environment import ConfigError
+from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.local import LocalImages, Prepared
 from cluster.kubelet.images.manager import policy_of, pull_secrets

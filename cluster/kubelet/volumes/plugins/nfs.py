@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from cluster import nfs
-from cluster.kubelet.environment import ConfigError
+from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.volumes import mounting
 from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 

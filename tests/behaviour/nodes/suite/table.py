@@ -27,7 +27,7 @@ Cells = dict[str, str]
 
 ELSEWHERE = {
     "[sig-node] Pods should support retrieving logs from the container over websockets":
-        "behaviour/test_streams_clients.py::test_logs_come_over_websockets",
+        "behaviour/streams/test_streams_clients.py::test_logs_come_over_websockets",
 }  # fmt: skip
 """API rows that are covered by tests in other directories."""
 

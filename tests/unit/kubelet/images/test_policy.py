@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.backoff import Limits
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images import collection, reporting
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.collection import Disk, ImageCollector, Seen, Thresholds

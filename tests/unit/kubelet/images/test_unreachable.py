@@ -17,7 +17,7 @@ import pytest
 from registries import DOCKER_REGISTRY, OwnRegistry, docker_registry, own_registry
 
 from actors.seams import SystemClock, SystemNetwork, system_seams
-from cluster.kubelet.backoff import Limits
+from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.images import proxies, pulling, settings
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.local import LocalImages

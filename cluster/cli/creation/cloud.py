@@ -1,0 +1,66 @@
+"""Validates `raykube up --cloud-provider` and `--load-balancer-pool` before the cluster starts."""
+
+from __future__ import annotations
+
+from cluster.cli.creation.up_options import UpOptions
+from cluster.cli.errors import USAGE, CommandError
+from cluster.machinery import address_pools
+
+
+def provider(option: str, ray_address: str) -> str:
+    """Resolve `--cloud-provider` to its value in the cluster spec. Raises CommandError."""
+    if option == "auto":
+        return "ray" if ray_address else "local"
+    if option == "none":
+        return ""
+    from cluster.cloud import providers
+
+    try:
+        providers.find(option)
+        if option == "aws":
+            import boto3  # noqa: F401
+    except ImportError:
+        hint = "pip install 'raykube[aws]'"
+        raise CommandError("the cloud provider aws needs boto3", hint=hint, code=USAGE) from None
+    except ValueError as error:
+        raise CommandError(str(error), code=USAGE) from None
+    return option
+
+
+def pool(option: str) -> str:
+    """Validate the load balancer pool. Raises CommandError for invalid addresses."""
+    try:
+        if option:
+            address_pools.networks(option)
+    except ValueError as error:
+        hint = "--load-balancer-pool 192.0.2.8-192.0.2.20"
+        raise CommandError(f"--load-balancer-pool: {error}", hint=hint, code=USAGE) from None
+    return option
+
+
+def nodes(options: UpOptions) -> tuple[int, bool]:
+    """Return the number of nodes, and whether each Ray host gets one. Raises CommandError."""
+    if options.nodes != "auto":
+        return options.nodes, False
+    if options.ray_address and options.cloud_provider not in ("auto", "ray"):
+        raise CommandError("--nodes auto needs the cloud provider ray", code=USAGE)
+    return 1, bool(options.ray_address)
+
+
+def shares_resources(options: UpOptions) -> bool:
+    """Return whether to reserve in Ray. A private Ray head has no tasks to share with."""
+    given = options.share_resources
+    return bool(options.ray_address if given is None else given)
+
+
+def max_nodes(options: UpOptions) -> int:
+    """Return --max-nodes. Raises CommandError if the cluster cannot grow to that size."""
+    if not (limit := options.max_nodes):
+        return 0
+    if options.nodes == "auto":
+        raise CommandError("--max-nodes cannot be combined with --nodes auto", code=USAGE)
+    if not options.ray_address:
+        raise CommandError("--max-nodes is for clusters with --ray-address", code=USAGE)
+    if limit < options.nodes:
+        raise CommandError(f"--max-nodes {limit} is less than --nodes {options.nodes}", code=USAGE)
+    return limit

@@ -1,0 +1,116 @@
+"""Reads `raykube up --config`: our own format, or the `Cluster` file of kind.
+
+Our format has no schema of its own. Each option of the command is a field, in camel case, and the
+option's type checks the value. Both formats become the options' defaults, so flags take precedence.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from cluster.cli.creation import kind_file
+from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.rootless.namespaces import INSIDE
+from cluster.machinery import config_files
+from cluster.machinery.config_files import FieldError
+from cluster.machinery.meta import Object
+
+API_VERSION, KIND = "raykube.dev/v1alpha1", "Cluster"
+_PIPED = "RAYKUBE_PIPED_CONFIG"
+"""Passes the content of a pipe on to the same command in an ordinary user's namespaces."""
+
+
+def field_name(option: click.Parameter) -> str:
+    first, *others = max(option.opts, key=len).removeprefix("--").split("-")
+    return first + "".join(word.capitalize() for word in others)
+
+
+def fields(command: click.Command) -> dict[str, click.Parameter]:
+    return {field_name(option): option for option in command.params if option.expose_value}
+
+
+def load(path: str, context: click.Context) -> dict[str, Any]:
+    """Return the file's values by option name, and print its warnings. Raises CommandError."""
+    shown = "standard input" if path == "-" else path
+    try:
+        data = _content(path)
+        directory = Path(path).parent if os.path.isfile(path) else Path()
+        values, warnings = config_files.read(
+            data, shown, lambda document: _values(document, directory, context)
+        )
+    except ValueError as error:
+        raise CommandError(str(error), hint="see docs/clusters.md", code=USAGE) from None
+    if INSIDE not in os.environ:  # The command outside has printed them.
+        for warning in warnings:
+            click.echo(f"warning: {shown}: {warning}", err=True)
+    return values
+
+
+def _content(path: str) -> bytes:
+    if path != "-" and os.path.isfile(path):
+        return Path(path).read_bytes()
+    if INSIDE in os.environ and _PIPED in os.environ:
+        return os.environ.pop(_PIPED).encode()
+    data = sys.stdin.buffer.read() if path == "-" else Path(path).read_bytes()
+    if os.geteuid() != 0:
+        os.environ[_PIPED] = config_files.text(data, path)
+    return data
+
+
+def _values(
+    document: Object, directory: Path, context: click.Context
+) -> tuple[dict[str, Any], list[str]]:
+    is_kinds = str(document.get("apiVersion")).startswith("kind.")
+    versions = [kind_file.API_VERSION] if is_kinds else [API_VERSION]
+    config_files.check_kind(document, KIND, versions)
+    settings = {key: value for key, value in document.items() if key not in ("apiVersion", "kind")}
+    if is_kinds:
+        translation = kind_file.translate(settings)
+        return _converted(translation.settings, context), translation.warnings
+    with contextlib.chdir(directory):
+        return _converted(settings, context), []
+
+
+def _converted(settings: Mapping[str, Any], context: click.Context) -> dict[str, Any]:
+    """Convert each field with its option's type, and make paths absolute."""
+    options = fields(context.command)
+    config_files.check(dict(settings), dict.fromkeys(options, object), closed=True)
+    values = {}
+    for field, value in settings.items():
+        option = options[field]
+        if value is None:
+            continue
+        try:
+            converted = [_convert(option, text, context) for text in _texts(option, field, value)]
+        except click.BadParameter as error:
+            raise FieldError(field, f"{field}: {error.message}") from None
+        values[str(option.name)] = converted if option.multiple else converted[0]
+    return values
+
+
+def _texts(option: click.Parameter, field: str, value: Any) -> Iterable[str]:
+    """Return the value as it would be typed, once for each use of the flag."""
+    if option.multiple and isinstance(value, dict):
+        return [kind_file.pair(field, key, each) for key, each in value.items()]
+    listed = value if option.multiple and isinstance(value, list) else [value]
+    return [_text(field, each) for each in listed]
+
+
+def _text(field: str, value: Any) -> str:
+    if value is None or isinstance(value, list | dict):
+        found = "nothing" if value is None else "a list" if isinstance(value, list) else "a mapping"
+        raise FieldError(field, f"{field}: expected a single value, as for the flag, found {found}")
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _convert(option: click.Parameter, text: str, context: click.Context) -> Any:
+    if text and option.metavar in ("FILE", "DIRECTORY"):
+        text = os.path.abspath(os.path.expanduser(text))
+    return option.type.convert(text, option, context)

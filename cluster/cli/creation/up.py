@@ -1,0 +1,298 @@
+"""`raykube up`: creates a cluster, or starts a stopped one."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+from urllib.request import getproxies_environment
+
+from actors.errors import ActorError
+from cluster import compose
+from cluster.cli.creation import (
+    cloud,
+    host_ports,
+    pod_networks,
+    proxy_modes,
+    ranges,
+    settings_files,
+)
+from cluster.cli.creation.up_options import UpOptions
+from cluster.cli.directory import client_files, clusters, kubeconfig, state
+from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.lifecycle import down, start, startup
+from cluster.cli.lifecycle.startup import Deadline
+from cluster.cli.multihost import host_selection
+from cluster.cli.options import AUTO
+from cluster.cli.progress import Progress
+from cluster.cli.rootless import namespaces, reexec
+from cluster.cli.rootless.namespaces import Namespaces, NoNamespaces
+
+CORES_PER_API_SERVER, API_SERVERS_MAX = 4, 4
+"""For `--api-servers auto`."""
+_WITHOUT = """{}. So on this cluster:
+  pods share the host's network: programs must bind to $(POD_IP), two replicas may clash
+  ports below 1024, cluster DNS among them, are not served, and pods do not reach the API"""
+
+
+def run(options: UpOptions) -> None:
+    """Start the cluster. A new cluster that fails to start is removed. Raises CommandError."""
+    name = options.name
+    if state.exists_stopped(name):
+        _start_again(options)
+        return
+    if name in clusters.names():
+        raise clusters.exists_error(name)
+    kubeconfig.check(Path(options.kubeconfig or kubeconfig.default_path()))
+    _check_node_options(options, [f"node-{index}" for index in range(cloud.nodes(options)[0])])
+    host_ports.check(host_ports.with_registry(options.published_ports, options.local_registry))
+    if (made := _namespaces(options)) is not None:
+        sys.exit(reexec.begin(name, clusters.free_addresses(below_10=False), made))
+    progress, deadline = Progress(quiet=options.quiet), Deadline(options.wait)
+    cluster = clusters.create(name, **_settings(options))
+    target = Path(options.kubeconfig) if options.kubeconfig else None
+    try:
+        cluster = startup.start(
+            cluster,
+            options.ray_address,
+            options.restore,
+            deadline,
+            progress,
+            must=options.pod_network == "own",
+        )
+        client_files.write_kubeconfig(cluster, target)
+        if deadline.wait_s > 0:
+            startup.wait_ready(cluster, deadline, progress)
+        _configure(cluster, options, deadline, progress)
+        if options.simulated_nodes:
+            _simulate(cluster, options.simulated_nodes, progress)
+    except BaseException as error:
+        _undo(cluster, error, options.retain, progress)
+        if isinstance(error, ActorError):
+            raise deadline.failure(error, "") from error
+        raise
+    startup.greet(cluster, target, progress)
+
+
+def _start_again(options: UpOptions) -> None:
+    host_selection.check_is_newest(options.name, options.ray_address)
+    former = startup.ray_address_of(clusters.load(options.name))
+    options = replace(options, ray_address=options.ray_address or former)
+    settings = _settings(options)
+    _check_node_options(options, start.requested(options, settings).node_names)
+    start.again(options, settings)
+    progress = Progress(quiet=options.quiet)
+    _configure(clusters.load(options.name), options, Deadline(options.wait), progress)
+
+
+def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:
+    """Check mounts, ports, labels, taints and the registry. Raises CommandError."""
+    per_node = [
+        *options.mounts, *options.published_ports, *options.node_labels, *options.node_taints
+    ]  # fmt: skip
+    if per_node:
+        from cluster.cli.nodes import real_nodes
+
+        real_nodes.check_targets(per_node, nodes)
+    if (options.node_labels or options.node_taints) and (
+        options.max_nodes or cloud.nodes(options)[1]
+    ):
+        text = "--node-label and --node-taint would not apply to nodes that join later"
+        raise CommandError(text, hint="use a fixed number of --nodes, or kubectl", code=USAGE)
+    for mount in options.mounts:
+        if not options.ray_address and not os.path.exists(mount.host_path):
+            text = f"failed to mount {mount.host_path}: no such file or directory"
+            raise CommandError(text, hint="create it, or correct the path", code=USAGE)
+    if options.local_registry:
+        from cluster.compose import local_registry
+
+        if options.ray_address:
+            text = "--local-registry listens on localhost, which other Ray hosts cannot reach"
+            raise CommandError(text, hint="name a shared registry in --registries", code=USAGE)
+        if local_registry.program() is None:
+            text = "--local-registry needs the program docker-registry or registry"
+            raise CommandError(text, hint=local_registry.INSTALL, code=USAGE)
+
+
+def _configure(
+    cluster: compose.ClusterSpec, options: UpOptions, deadline: Deadline, progress: Progress
+) -> None:
+    """Apply the options that need the API, so that even `--wait 0` waits for the cluster."""
+    if options.node_labels or options.node_taints or options.local_registry:
+        from cluster.cli.nodes import real_nodes
+
+        if not deadline.wait_s:
+            startup.wait_ready(cluster, deadline, progress)
+        real_nodes.configure(cluster, cluster.node_names, options.node_labels, options.node_taints)
+    if options.local_registry:
+        _announce_registry(cluster)
+    if options.chaos:
+        from cluster.chaos import controller
+        from cluster.cli.experiments import chaos_commands
+
+        if not controller.state(cluster.folder):
+            chaos_commands.start_controller(clusters.load(cluster.name), allow_commands=False)
+
+
+def _announce_registry(cluster: compose.ClusterSpec) -> None:
+    """Write the ConfigMap from which tools such as Tilt learn the registry (KEP-1755)."""
+    from cluster.cli.nodes.simulated_nodes import with_api
+
+    name, namespace = "local-registry-hosting", "kube-public"
+    config_map = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": namespace},
+        "data": {"localRegistryHosting.v1": f'host: "localhost:{cluster.local_registry}"\n'},
+    }
+    with_api(
+        cluster,
+        lambda api: api.patch("configmaps", name, config_map, namespace, kind="apply", force=True),
+    )
+
+
+def _namespaces(options: UpOptions) -> Namespaces | None:
+    """Create the namespaces in which an ordinary user's pods get networks. Raises CommandError."""
+    may = options.runtime == "process" and not options.ray_address
+    if not reexec.is_for_this_user() or not may or options.pod_network == "host":
+        return None
+    try:
+        return namespaces.make()
+    except NoNamespaces as error:
+        if options.pod_network == "own":
+            raise CommandError(str(error), code=USAGE) from None
+        print(_WITHOUT.format(error), file=sys.stderr)
+        return None
+
+
+def _settings(options: UpOptions) -> dict[str, Any]:
+    """Translate the options into the fields of ClusterSpec. Raises CommandError."""
+    runtime, endpoint = options.runtime, options.runtime_endpoint
+    provider = cloud.provider(options.cloud_provider, options.ray_address)
+    _check_runtime(runtime, endpoint)
+    networks = pod_networks.wanted(options.pod_network, runtime)
+    (nodes, each_machine), most = cloud.nodes(options), cloud.max_nodes(options)
+    given = options.cluster_cidr, options.service_cluster_ip_range
+    room = max(nodes, most)
+    pods, services = ranges.wanted(*given, room, pod_networks=networks)
+    return {
+        "members": options.members,
+        "nodes": nodes,
+        "each_machine": each_machine,
+        "mounts": [asdict(mount) for mount in options.mounts],
+        "published_ports": [asdict(mapping) for mapping in options.published_ports],
+        "local_registry": options.local_registry,
+        **({"api_port": options.api_port} if options.api_port else {}),
+        "max_nodes": most,
+        "share_resources": cloud.shares_resources(options),
+        "machine_grace_period_s": options.machine_grace_period,
+        "fleets": options.fleets or min(1, options.simulated_nodes),
+        "api_servers": _api_servers(options.api_servers),
+        **_api_features(options),
+        "controllers": _controllers(options.controllers),
+        "controller_groups": _groups(options.controller_groups),
+        "metrics": options.metrics,
+        "ingress": options.ingress,
+        "runtime": runtime,
+        "runtime_endpoint": endpoint,
+        "oci_runtime": options.oci_runtime,
+        "unsafe_sysctls": [],
+        "pod_networks": networks,
+        "cluster_cidr": pods,
+        "service_cluster_ip_range": services,
+        "proxy_mode": proxy_modes.wanted(options.proxy_mode, runtime, pod_networks=networks),
+        "in_namespaces": namespaces.INSIDE in os.environ,
+        "cloud_provider": provider,
+        "cloud_config": settings_files.cloud(options.cloud_config, provider),
+        "load_balancer_pool": cloud.pool(options.load_balancer_pool),
+        "ipvs_scheduler": options.ipvs_scheduler,
+        "registries": settings_files.registries(options.registries),
+        "host_files": options.host_files,
+        "proxies": getproxies_environment(),
+        "kubelet": settings_files.kubelet(options.kubelet_config),
+        "etcd": options.etcd,
+        "backup_every_s": options.backup_every,
+        "backup_keep": options.backup_keep,
+        "backup_dir": options.backup_dir or "",
+        "audit_policy": settings_files.audit_policy(options.audit_policy),
+        "scheduler_configuration": settings_files.scheduler(options.scheduler_config),
+    }
+
+
+def _api_features(options: UpOptions) -> dict[str, Any]:
+    """Check --feature-gates and --runtime-config, and print warnings. Raises CommandError."""
+    if not options.feature_gates and not options.runtime_config:
+        return {"feature_gates": {}, "runtime_config": []}  # This avoids importing the API tables.
+    from cluster.machinery import feature_gates, runtime_config
+
+    try:
+        gates = feature_gates.parse(",".join(options.feature_gates))
+        ignored = feature_gates.check(gates, whole_cluster=True)
+        entries = runtime_config.parse(",".join(options.runtime_config))
+        served, unserved = runtime_config.resolve(entries)
+    except ValueError as error:
+        raise CommandError(str(error), code=USAGE) from None
+    for warning in (*ignored, *unserved):
+        print(f"warning: {warning}", file=sys.stderr)
+    return {"feature_gates": gates, "runtime_config": served}
+
+
+def _api_servers(option: int | str) -> int:
+    """Resolve `auto`. Each server uses a core, and its share of the store and clients the rest."""
+    if option != AUTO:
+        return int(option)
+    return min(API_SERVERS_MAX, max(1, len(os.sched_getaffinity(0)) // CORES_PER_API_SERVER))
+
+
+def _check_runtime(runtime: str, endpoint: str) -> None:
+    if (runtime == "process") == bool(endpoint):
+        text = "--runtime-endpoint is for --runtime cri and docker, which need it"
+        hint = "raykube up --runtime cri --runtime-endpoint unix:///run/containerd/containerd.sock"
+        raise CommandError(text, hint=hint, code=USAGE)
+
+
+def _controllers(given: str) -> str:
+    """Return the list of controllers. Raises CommandError for an unknown name."""
+    if given == "*":  # This avoids importing all controllers.
+        return given
+    from cluster.controllers.manager import chosen
+
+    try:
+        chosen(given.split(","))
+    except ValueError as error:
+        raise CommandError(str(error), code=USAGE) from None
+    return given
+
+
+def _groups(given: Sequence[str]) -> list[str]:
+    """Validate the controller groups. Raises CommandError."""
+    names = [name for group in given for name in _controllers(group).split(",")]
+    if len(set(names)) < len(names):
+        raise CommandError("a controller can be in only one group", code=USAGE)
+    if len(given) > compose.MAX_GROUPS:
+        raise CommandError(f"at most {compose.MAX_GROUPS} groups of controllers", code=USAGE)
+    return list(given)
+
+
+def _simulate(cluster: compose.ClusterSpec, count: int, progress: Progress) -> None:
+    from cluster.cli.nodes import simulated_nodes
+    from cluster.kubelet.simulated.nodes import Model
+
+    model = Model(tainted=simulated_nodes.is_tainted(cluster))
+    simulated_nodes.add(cluster, count, model, "sim", simulated_nodes.WAIT_S, progress)
+
+
+def _undo(
+    cluster: compose.ClusterSpec, error: BaseException, retain: bool, progress: Progress
+) -> None:
+    if retain:
+        progress.say(f"kept as it is (--retain): logs are in {cluster.path('logs')}")
+        return
+    with progress.step("Cleaning up"):
+        saved = down.keep_logs(cluster)
+        down.remove(cluster)
+    if not isinstance(error, KeyboardInterrupt):
+        progress.say(f"   the logs are in {saved}")

@@ -1,0 +1,1 @@
+"""Reads and writes a cluster's directory: its spec, keys, hosts and client files."""

@@ -1,0 +1,64 @@
+"""Writes the client files: the kubeconfig, and the store's addresses and certificates."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from actors import files
+from cluster import compose
+from cluster.cli.directory import kubeconfig
+
+
+def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
+    """Write all client files to the cluster directory."""
+    config = kubeconfig.build(
+        cluster.name, plan.url(cluster), plan.authority.certificate, plan.admin
+    )
+    kubeconfig.write(Path(cluster.path("kubeconfig")), config)
+    _save_store_client(cluster, plan)
+    if cluster.etcd:
+        _save_etcd_environment(cluster, plan)
+
+
+def _save_store_client(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
+    """Write the credentials and addresses that `raykube store` and etcdctl use."""
+    for ending, content in (("crt", plan.store_client.certificate), ("key", plan.store_client.key)):
+        files.replace(Path(cluster.path("pki", f"store-client.{ending}")), content)
+    save_members(cluster, plan)
+
+
+def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
+    """Write the addresses of the store members."""
+    members = plan.layout.members
+    ports = compose.PEER_PORT, compose.CLIENT_PORT
+    places = {m.name: [compose.store_address(members, m, port) for port in ports] for m in members}
+    Path(cluster.path("store-members")).write_text(json.dumps(places), encoding="utf-8")
+
+
+def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
+    """Write etcdctl's environment variables, for use as `. DIRECTORY/etcd.env`."""
+    paths = {
+        "ETCDCTL_CACERT": "ca.crt",
+        "ETCDCTL_CERT": "store-client.crt",
+        "ETCDCTL_KEY": "store-client.key",
+    }
+    lines = [f"export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={','.join(plan.layout.etcd_urls)}"]
+    lines += [f"export {name}={cluster.path('pki', file)}" for name, file in paths.items()]
+    Path(cluster.path("etcd.env")).write_text("\n".join(lines) + "\n", encoding="utf-8")
+
+
+def write_kubeconfig(cluster: compose.ClusterSpec, target: Path | None) -> None:
+    """Write the kubeconfig to `target`, or merge it into the user's default kubeconfig."""
+    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
+    path = target or kubeconfig.default_path()
+    if target:
+        kubeconfig.write(target, config)
+    else:
+        kubeconfig.merge(path, config)
+    recorded(cluster).write_text(str(path.absolute()))
+
+
+def recorded(cluster: compose.ClusterSpec) -> Path:
+    """Return the file that records the path that `write_kubeconfig` wrote to."""
+    return Path(cluster.path("kubeconfig-path"))

@@ -1,0 +1,214 @@
+"""The current user's clusters: their names, directories and address ranges on this host."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import os
+import re
+import shutil
+import socket
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from actors import files, ports
+from cluster.cli.creation import ranges
+from cluster.cli.directory import spec_file
+from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
+from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
+from cluster.netfilter import machine_routes
+
+_LEFT_S = 5.0
+"""How long the processes of a stopped cluster may take to exit."""
+# A cluster uses 127.A and 127.(A+1). Ranges near 127.0 are left to other programs.
+NETWORKS = range(16, 126, 2)
+ADDRESSES = "RAYKUBE_ADDRESSES"
+"""Environment variable that passes the host's free network and port to a command that runs inside
+namespaces (see `rootless`).
+"""
+FREE_A_NETWORK = "stopped clusters keep theirs; `raykube down` deletes a cluster with its data"
+NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?")
+
+
+def home() -> Path:
+    """Return `$RAYKUBE_HOME`, or `~/.raykube` by default."""
+    return Path(os.environ.get("RAYKUBE_HOME") or Path.home() / ".raykube")
+
+
+def folder(name: str) -> Path:
+    return home() / name
+
+
+def names() -> list[str]:
+    """Return the clusters whose supervisor belongs on this host."""
+    return sorted(path.parent.name for path in home().glob("*/cluster.json"))
+
+
+def replicated_names() -> list[str]:
+    """Return the clusters of which this host has only a replica."""
+    found = {path.name for path in home().glob("*") if copies.has_replica(str(path))}
+    return sorted(found - set(names()))
+
+
+def create(name: str, api_port: int | None = None, **counts: Any) -> ClusterSpec:
+    """Reserve a name and two /16 ranges of 127.0.0.0/8, and create the cluster directory.
+
+    If pods have their own networks, the same two ranges of 10.0.0.0/8 are also reserved. Raises
+    CommandError.
+    """
+    if not NAME.fullmatch(name):
+        raise CommandError(
+            f"{name!r} is no cluster name: lower-case letters, digits and dashes, at most 32",
+            code=USAGE,
+        )
+    with _locked():
+        if folder(name).exists():
+            raise exists_error(name)
+        below_10 = counts.get("pod_networks", False) and not counts.get("cluster_cidr")
+        network, port = free_addresses(below_10=below_10)
+        cluster = ClusterSpec(name, str(folder(name)), network, api_port=api_port or port, **counts)
+        ranges.check_free(cluster)
+        folder(name).mkdir(mode=0o700)
+        for part in ("logs", "pki", "store", "nodes"):
+            (folder(name) / part).mkdir(mode=0o700)
+        save(cluster)
+    return cluster
+
+
+def exists_error(name: str) -> CommandError:
+    hint = (
+        f"`raykube nodes add --name {name}` adds a node. To change other options and keep the "
+        f"data: `raykube stop --name {name}`, then this command again"
+    )
+    return CommandError(f"a cluster named {name} exists already", hint=hint, code=EXISTS)
+
+
+def save(cluster: ClusterSpec) -> ClusterSpec:
+    """Write the cluster spec to the cluster directory."""
+    spec_file.write(cluster)
+    return cluster
+
+
+def forget(name: str) -> None:
+    """Remove the cluster directory, and the home directory if it is then empty."""
+    shutil.rmtree(folder(name))
+    with contextlib.suppress(OSError):  # It contains other clusters.
+        home().rmdir()
+
+
+def load(name: str) -> ClusterSpec:
+    """Read a cluster's spec. Raises CommandError if there is no such cluster."""
+    try:
+        return spec_file.read(folder(name))
+    except FileNotFoundError:
+        known = ", ".join(names())
+        none = "`raykube up` makes one; `--ray-address auto` looks in the Ray cluster here"
+        hint = f"there are: {known}" if known else none
+        raise CommandError(
+            f"no cluster named {name} in {home()}", hint=hint, code=NO_CLUSTER
+        ) from None
+
+
+def load_copy(name: str) -> ClusterSpec:
+    """Load a cluster for reading only. Its `folder` may be that of this host's replica."""
+    directory = Path(copies.best(str(folder(name))))
+    return load(name) if directory == folder(name) else spec_file.read(directory)
+
+
+def directory_here(name: str) -> Path:
+    """Return the cluster's directory on any of its hosts. Raises CommandError on other hosts."""
+    if not (folder(name) / HOME).exists():
+        load(name)
+    return folder(name)
+
+
+@contextlib.contextmanager
+def _locked() -> Iterator[None]:
+    try:
+        home().mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        hint = "set RAYKUBE_HOME to a writable directory"
+        raise CommandError(f"{home()}: {error.strerror}", hint=hint) from None
+    with files.locked(home()):
+        yield
+
+
+def free_addresses(*, below_10: bool) -> tuple[int, int]:
+    """Return a free network and a free API server port on this host. Raises CommandError.
+
+    Both stay reserved until this command exits.
+    """
+    if given := os.environ.get(ADDRESSES):
+        network, port = map(int, given.split())
+        return network, port
+    network = _free_network(below_10=below_10)
+    candidates = range(API_PORT, 1 << 16, 10_000)
+    return network, next(
+        (p for p in candidates if ports.is_free(api_address(network), p)), API_PORT
+    )
+
+
+def _free_network(*, below_10: bool) -> int:
+    taken = {load_copy(name).network for name in (*names(), *replicated_names())}
+    routed = [route.to for route in machine_routes.table() if route.to.prefixlen]
+    for network in NETWORKS:
+        own = ipaddress.ip_network(f"10.{network}.0.0/15")
+        if below_10 and any(own.overlaps(other) for other in routed):
+            continue
+        if network not in taken and _reserve(network):
+            if not _in_use(network):
+                return network
+            _reservations.pop().close()
+    hint = FREE_A_NETWORK + ", or use `--pod-network host`" * below_10
+    raise CommandError("no free network for one more cluster on this machine", hint=hint)
+
+
+def reserve(cluster: ClusterSpec) -> None:
+    """Reserve the network of a cluster that is about to restart. Raises CommandError."""
+    if not _reserve(cluster.network):
+        raise CommandError(
+            f"another command is starting a cluster at the addresses of {cluster.name}",
+            hint="see `raykube clusters`",
+            code=EXISTS,
+        )
+
+
+def check_addresses(cluster: ClusterSpec) -> None:
+    """Raise CommandError if another process listens on a stopped cluster's addresses."""
+    deadline_s = time.monotonic() + _LEFT_S
+    while _in_use(cluster.network):
+        if time.monotonic() < deadline_s:
+            time.sleep(0.1)
+            continue
+        raise CommandError(
+            f"the addresses of {cluster.name}, 127.{cluster.network}.0.0/16, are in use",
+            hint="another user's cluster may be using them; stop it first",
+            code=EXISTS,
+        )
+
+
+_reservations: list[socket.socket] = []
+"""Held until this command exits. By then the cluster is listening or has failed."""
+
+
+def _reserve(network: int) -> bool:
+    """Reserve a network against any concurrent `up` on this host. Return whether that succeeded.
+
+    Ray would not detect the conflict: two Ray heads can share one port.
+    """
+    reservation = socket.socket(socket.AF_UNIX)
+    try:
+        reservation.bind(f"\0raykube-network-{network}")
+    except OSError:
+        reservation.close()
+        return False
+    _reservations.append(reservation)
+    return True
+
+
+def _in_use(network: int) -> bool:
+    """Return whether any process listens on the Ray head address of this network."""
+    host, _, port = ray_address(network).rpartition(":")
+    return not ports.is_free(host, int(port))

@@ -1,0 +1,40 @@
+"""Determines whether a cluster is running by probing its sockets rather than its files."""
+
+from __future__ import annotations
+
+import socket
+from enum import StrEnum
+
+from actors import control
+from actors.hosts import ray_head
+from cluster.cli.directory import clusters
+from cluster.compose import ClusterSpec
+
+
+class State(StrEnum):
+    RUNNING = "running"
+    STARTING = "starting"
+    """Ray is running, but the supervisor has not started yet or is restarting."""
+    STOPPED = "stopped"
+
+
+def of(cluster: ClusterSpec) -> State:
+    if control.is_served(cluster.folder):
+        return State.RUNNING
+    has_head = ray_head.load(cluster.folder) is not None
+    return State.STARTING if has_head and accepts(cluster.ray_address) else State.STOPPED
+
+
+def exists_stopped(name: str) -> bool:
+    """Return whether the cluster exists and is stopped."""
+    return name in clusters.names() and of(clusters.load(name)) is State.STOPPED
+
+
+def accepts(address: str) -> bool:
+    """Return whether a local address accepts connections."""
+    host, _, port = address.rpartition(":")
+    try:
+        with socket.create_connection((host, int(port)), timeout=5.0):
+            return True
+    except OSError:
+        return False

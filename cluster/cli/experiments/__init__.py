@@ -1,0 +1,1 @@
+"""`raykube chaos` and `raykube stress`: fault experiments and stress tests."""

@@ -1,0 +1,136 @@
+"""`raykube chaos`: options and help. The implementation, `chaos_commands`, is imported late."""
+
+from __future__ import annotations
+
+import importlib
+from typing import Any
+
+import click
+
+from cluster.cli.errors import EXIT_CODES
+from cluster.cli.options import JUNIT, OUTPUT, REPORT, TEXT_OUTPUT, PerSecond, of_cluster
+
+
+def _run(verb: str, **options: Any) -> None:
+    getattr(importlib.import_module("cluster.cli.experiments.chaos_commands"), verb)(**options)
+
+
+@click.group(epilog=EXIT_CODES)
+def chaos() -> None:
+    """Inject faults into a cluster and its pods, and check what survives.
+
+    \b
+    raykube chaos run store-leader-killed
+    """
+
+
+@chaos.command("run", epilog=EXIT_CODES)
+@of_cluster
+@click.argument("experiment")
+@click.option(
+    "--duration", metavar="DURATION", help="Override the experiment's duration: 90s, 10m."
+)
+@click.option("--writes", type=PerSecond(), help="Rate of acknowledged writes in the load: 50/s.")
+@click.option("--seed", type=int, help="Select the same targets as an earlier run.")
+@click.option("--dry-run", is_flag=True, help="Show the targets of each fault; inject nothing.")
+@click.option("--baseline", is_flag=True, help="Run the load and the checks without the faults.")
+@click.option("--repeat", type=click.IntRange(1, 1000), default=1, metavar="N",
+              help="Run N times, with consecutive seeds. All runs must pass.")  # fmt: skip
+@REPORT
+@JUNIT
+@TEXT_OUTPUT
+def run(**options: Any) -> None:
+    """Run EXPERIMENT: a YAML file, or a name from `raykube chaos list`.
+
+    The run passes if every check held before the faults and holds after them, and every fault had
+    an observed effect. Otherwise the exit code is 1. Faults expire even if this command is killed.
+    """
+    _run("run", **options)
+
+
+@chaos.command("simulate", epilog=EXIT_CODES)
+@click.argument("experiment")
+@click.option("--seeds", default="1..10", show_default=True, help="FIRST..LAST, or one seed.")
+def simulate(**options: Any) -> None:
+    """Run EXPERIMENT on a simulated cluster, once for each seed; no cluster is needed.
+
+    Faults are injected into real components on simulated hosts, links and disks. One simulated
+    minute takes about 10 s, and a seed replays exactly. Checks and objectives cannot be simulated,
+    so the best verdict for an experiment that has any is Undecided. The exit code is 1 unless every
+    seed passed.
+    """
+    _run("simulate", **options)
+
+
+@chaos.command("list")
+@OUTPUT
+def list_(**options: Any) -> None:
+    """List the built-in experiments."""
+    _run("list_catalogue", **options)
+
+
+@chaos.command("show")
+@click.argument("experiment")
+def show(**options: Any) -> None:
+    """Print a built-in experiment, for example as a template for your own."""
+    _run("show", **options)
+
+
+@chaos.command("serve", epilog=EXIT_CODES)
+@of_cluster
+def serve(**options: Any) -> None:
+    """Run the experiments that are applied with kubectl, until Ctrl-C.
+
+    Checks may run commands and Python as your user. `raykube chaos enable` needs no terminal.
+
+    \b
+    raykube chaos show store-leader-killed | kubectl apply -f -
+    kubectl get experiments
+    """
+    _run("serve", **options)
+
+
+@chaos.command("enable", epilog=EXIT_CODES)
+@of_cluster
+@click.option("--allow-commands", is_flag=True,
+              help="Allow checks that run commands or Python. Anyone who can create an Experiment "
+              "can then run code on the host, as the cluster's user.")  # fmt: skip
+def enable(**options: Any) -> None:
+    """Start the controller that runs the experiments that are applied with kubectl."""
+    _run("enable", **options)
+
+
+@chaos.command("disable", epilog=EXIT_CODES)
+@of_cluster
+def disable(**options: Any) -> None:
+    """Stop the experiment controller, and end its running experiments."""
+    _run("disable", **options)
+
+
+@chaos.command("stop", epilog=EXIT_CODES)
+@of_cluster
+def stop(**options: Any) -> None:
+    """End running experiments, and remove the faults and objects of runs that were killed."""
+    _run("stop", **options)
+
+
+@chaos.command("report", epilog=EXIT_CODES)
+@of_cluster
+@OUTPUT
+def report(**options: Any) -> None:
+    """List the experiments that were run on a cluster, with verdicts and reports."""
+    _run("list_runs", **options)
+
+
+@chaos.command("compare", epilog=EXIT_CODES)
+@of_cluster
+@click.argument("one")
+@click.argument("other")
+@REPORT
+def compare(**options: Any) -> None:
+    """Compare the measurements of two runs.
+
+    ONE and OTHER are runs of `raykube chaos report`, or files that `raykube chaos run` or `raykube
+    stress` have written with -o json.
+    """
+    _run("compare", **options)

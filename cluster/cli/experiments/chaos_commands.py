@@ -1,0 +1,339 @@
+"""Implements `raykube chaos`: runs experiments, and lists and compares their results."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import random
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Awaitable, Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import click
+
+from actors import control
+from actors.errors import ActorError
+from cluster.chaos import comparison, controller, evidence, execution, runs, summaries, verdict
+from cluster.chaos import experiment as experiments
+from cluster.chaos import report as reports
+from cluster.chaos.mesh import controller as mesh_controller
+from cluster.chaos.runner import Runner
+from cluster.chaos.runs import REPORT, RESULT
+from cluster.chaos.verdict import PASSED, Row
+from cluster.cli.directory import clusters, state
+from cluster.cli.errors import FAILED, NOT_READY, STOPPED, USAGE, CommandError
+from cluster.cli.experiments import experiment_files as files
+from cluster.cli.progress import Progress
+from cluster.cli.tables import lines
+from cluster.client import ClientError
+from cluster.compose import ClusterSpec
+from cluster.machinery import config_files
+from cluster.machinery.status import ApiError
+
+T = TypeVar("T")
+POLL_S = 0.2
+STOP_TIMEOUT_S, ENABLE_TIMEOUT_S = 600.0, 120.0
+
+
+def run(
+    name: str, experiment: str, duration: str | None, writes: float | None, seed: int | None,
+    report: str | None, junit: str | None, output: str, dry_run: bool, baseline: bool, repeat: int,
+) -> None:  # fmt: skip
+    """Raises CommandError unless every run passed."""
+    cluster, file = _running(name), files.find(experiment)
+    found = files.read(file, duration, writes)
+    found = replace(found, faults=()) if baseline else found
+    _warn_about_services(cluster, found)
+    if dry_run:
+        _preview(cluster, found, output)
+        return
+    first = next(
+        s for s in (seed, found.seed, random.randrange(experiments.SEEDS)) if s is not None
+    )
+    command = ["raykube", "chaos", "run", experiment, *(["--baseline"] * baseline)]
+    command += ["--writes", f"{writes:g}/s"] if writes else []
+    command += ["--duration", duration] if duration else []
+    results: list[Row] = []
+    with _turn(cluster):
+        for each in range(first, first + repeat):
+            again = shlex.join([*command, "--seed", str(each)])
+            request = execution.Request(found, each, file.read_bytes(), again)
+            results.append(result := _until_stopped(_perform(cluster, request)))
+            if output == "text":
+                click.echo(lines([*summaries.rows(result)]))
+            click.echo(f"report: {cluster.path(runs.DIRECTORY, result['run'], REPORT)}", err=True)
+            if result["interrupted"]:
+                break
+    _conclude(results, repeat, output, report, junit)
+
+
+def _warn_about_services(cluster: ClusterSpec, found: experiments.Experiment) -> None:
+    for fault in found.faults:
+        is_filtered = fault.target.of_pods and (fault.to or "ports" in fault.settings)
+        if is_filtered and cluster.proxy_mode not in ("nftables", "iptables"):
+            text = f"in the proxy mode {cluster.proxy_mode}, `to` and `ports` miss Service traffic"
+            click.echo(f"warning: {fault.place}: {text}", err=True)
+
+
+def _conclude(
+    results: list[Row], repeat: int, output: str, report: str | None, junit: str | None
+) -> None:
+    overall = verdict.worst(result["verdict"] for result in results)
+    worst = next(result for result in results if result["verdict"] == overall)
+    passed = sum(result["verdict"] == PASSED for result in results)
+    if report:
+        Path(report).write_text(reports.page(worst), encoding="utf-8")
+    if junit:
+        Path(junit).write_bytes(summaries.junit(results))
+    if output == "json":
+        shown = worst if repeat == 1 else {"verdict": overall, "passed": passed, "runs": results}
+        click.echo(json.dumps(shown, indent=2))
+    elif repeat > 1:
+        click.echo(f"{passed} of {repeat} runs passed")
+    if overall != PASSED:
+        hint = f"to repeat that run: {worst['command']}" if repeat > 1 else ""
+        raise CommandError(f"{worst['experiment']}: {overall.lower()}", hint=hint, code=FAILED)
+
+
+async def _perform(cluster: ClusterSpec, request: execution.Request) -> Row:
+    progress = Progress()
+    with progress.step(f"{request.experiment.name} on {cluster.name}, seed {request.seed}"):
+        display = partial(_display, progress)
+        return await execution.perform(cluster.folder, request, progress.say, display)
+
+
+async def _display(progress: Progress, runner: Runner) -> None:
+    """Show the phase of the run and the state of its checks, failing checks first."""
+    while True:
+        histories = [monitor.history for monitor in runner.monitors]
+        failing = [history.check.name for history in histories if history.ongoing]
+        checks = f", {len(histories) - len(failing)}/{len(histories)} checks hold" * bool(histories)
+        progress.detail(runner.phase + checks + f", failing: {', '.join(failing)}" * bool(failing))
+        await asyncio.sleep(POLL_S)
+
+
+def _until_stopped(work: Awaitable[T]) -> T:
+    """Run `work`, and cancel it on Ctrl-C and SIGTERM. Raises KeyboardInterrupt if that ends it."""
+
+    async def main() -> T:
+        task = asyncio.current_task()
+        assert task is not None
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+                asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        return await work
+
+    try:
+        return asyncio.run(main())
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
+
+
+def _preview(cluster: ClusterSpec, found: experiments.Experiment, output: str) -> None:
+    """Raises CommandError if a fault has no target now or cannot work."""
+    previews = asyncio.run(execution.preview(cluster.folder, found))
+    rows = [("FAULT", "ACTION", "STARTS", "FOR", "TARGETS")]
+    for fault, preview in zip(found.faults, previews, strict=True):
+        times = len(experiments.moments(fault, found.duration_s))
+        starts = f"{fault.after_s:g}s" + f", {times} times" * (times > 1)
+        chosen = f"{preview['chosen']} of: {evidence.listed(preview['candidates'], 10)}"
+        lasts = f"{fault.for_s:g}s" if fault.for_s else "-"
+        rows.append((fault.place, fault.action, starts, lasts, preview["problem"] or chosen))
+    click.echo(json.dumps(previews, indent=2) if output == "json" else lines(rows))
+    if count := sum(bool(preview["problem"]) for preview in previews):
+        raise CommandError(
+            f"{found.name}: {count} of {len(previews)} faults cannot be injected now"
+        )
+
+
+def simulate(experiment: str, seeds: str) -> None:
+    """Simulate the experiment for each seed. Raises CommandError unless all seeds passed."""
+    file = files.find(experiment)
+    if ignored := experiments.not_simulated(files.read(file)):
+        click.echo(f"warning: a simulation ignores {', '.join(ignored)}", err=True)
+    summary = None
+    environment = os.environ | {"PYTHONHASHSEED": "0"}  # Otherwise a seed would not replay.
+    with files.as_experiment(file) as path:
+        command = [sys.executable, "-P", "-m", "cluster.simulation", "experiment", str(path)]
+        with subprocess.Popen(
+            [*command, "--seeds", seeds], env=environment, stdout=subprocess.PIPE, text=True
+        ) as process:
+            for line in map(json.loads, process.stdout or ()):
+                if "failed" in line:
+                    summary = line
+                else:
+                    decision = verdict.decide(line["violations"], line["undecided"])
+                    reasons = "; ".join(decision["reasons"])
+                    click.echo(
+                        f"seed {line['seed']}: {decision['verdict']}: {reasons}".rstrip(": ")
+                    )
+    if summary is None:
+        raise CommandError(f"{experiment} was not simulated to the end", code=USAGE)
+    if summary["failed"]:
+        raise CommandError(f"{experiment}: {summary['failed']} seeds did not pass", code=FAILED)
+
+
+def _running(name: str) -> ClusterSpec:
+    cluster = clusters.load(name)
+    if state.of(cluster) is state.State.STOPPED:
+        hint = f"`raykube start --name {name}` first"
+        raise CommandError(f"cluster {name} is stopped", hint=hint, code=STOPPED)
+    return cluster
+
+
+# ---- runs of a cluster
+
+
+@contextlib.contextmanager
+def _turn(cluster: ClusterSpec) -> Iterator[None]:
+    try:
+        with runs.turn(cluster.folder):
+            yield
+    except runs.Busy as error:
+        raise CommandError(str(error), hint="`raykube chaos stop` ends it") from None
+
+
+def stop(name: str) -> None:
+    """End all runs, and remove the faults and objects of dead ones. Raises CommandError."""
+    if not (unfinished := runs.unfinished(clusters.load(name).folder)):
+        raise CommandError(f"no experiment is running on {name}")
+    cluster = _running(name)
+    for each in unfinished:
+        each.request_stop()
+        click.echo(f"stopping {each.name}")
+    deadline_s = time.monotonic() + STOP_TIMEOUT_S
+    while any(each.is_alive() for each in unfinished):
+        if time.monotonic() > deadline_s:
+            hint = "kill its process, then run `raykube chaos stop` again"
+            raise CommandError(f"a run did not end within {STOP_TIMEOUT_S:g} s", hint=hint)
+        time.sleep(POLL_S)
+    asyncio.run(execution.recover(cluster.folder))
+    for each in unfinished:
+        result = json.loads((each.directory / RESULT).read_bytes())
+        click.echo("\nwarning: ".join([f"{each.name}: {result['verdict']}", *result["warnings"]]))
+
+
+def list_runs(name: str, output: str) -> None:
+    paths = sorted(Path(clusters.load(name).path(runs.DIRECTORY)).glob(f"*/{RESULT}"))
+    found = {path: json.loads(path.read_text(encoding="utf-8")) for path in paths}
+    if output == "json":
+        click.echo(json.dumps([*found.values()], indent=2))
+        return
+    columns = ("RUN", "EXPERIMENT", "VERDICT", "LOST", "REPORT")
+    rows = (
+        (path.parent.name, r["experiment"], r["verdict"], _count(r["figures"]["lostWrites"]),
+         str(path.with_name(REPORT)))
+        for path, r in found.items()
+    )  # fmt: skip
+    click.echo(lines([columns, *rows]))
+
+
+def _count(value: int | None) -> str:
+    return "-" if value is None else str(value)
+
+
+def compare(name: str, one: str, other: str, report: str | None) -> None:
+    """Raises CommandError if a result does not exist."""
+    results = [_result(name, run) for run in (one, other)]
+    click.echo(lines(comparison.table(*results)))
+    if report:
+        _write_comparison(Path(report), *results)
+
+
+def _write_comparison(file: Path, one: Row, other: Row) -> None:
+    try:
+        file.write_text(reports.comparison_page(one, other), encoding="utf-8")
+    except KeyError as error:
+        raise CommandError(f"no page: a result has no field {error}", code=USAGE) from None
+
+
+def _result(name: str, run: str) -> Row:
+    """Read a result from a file, or from the run of that name on the cluster."""
+    path = Path(run)
+    if not path.is_file():
+        path = Path(clusters.load(name).path(runs.DIRECTORY, run, RESULT))
+    try:
+        result: Row = json.loads(config_files.text(path.read_bytes(), run))
+        if not result.keys() >= {"started", "verdict", "figures"}:
+            raise ValueError("it has no verdict and figures")
+    except (OSError, ValueError, AttributeError) as error:
+        hint = "`raykube chaos report` lists the runs; files are made by `-o json`"
+        raise CommandError(f"no result {run!r}: {error}", hint=hint, code=USAGE) from None
+    return result
+
+
+# ---- experiments in the API
+
+
+def serve(name: str) -> None:
+    """Run applied experiments until interrupted. The cluster's own controller waits meanwhile."""
+    cluster = _running(name)
+    if runs.is_locked(runs.directory(cluster.folder) / controller.SERVING):
+        raise CommandError(f"`raykube chaos serve` is already running for {name}")
+    click.echo("waiting for experiments: kubectl apply -f EXPERIMENT.yaml", err=True)
+    with contextlib.suppress(KeyboardInterrupt):
+        _until_stopped(controller.serve(cluster.folder, partial(click.echo, err=True)))
+
+
+def enable(name: str, allow_commands: bool) -> None:
+    """Start the experiment controller, or restart it with other options. Raises CommandError."""
+    start_controller(_running(name), allow_commands)
+    click.echo("Applied experiments now run: kubectl apply -f EXPERIMENT.yaml")
+
+
+def start_controller(cluster: ClusterSpec, allow_commands: bool) -> None:
+    """Wait until the controller is ready. Raises CommandError."""
+    try:
+        controller.start(cluster, allow_commands=allow_commands)
+    except ActorError as error:
+        raise CommandError(f"failed to start the experiment controller: {error}") from error
+    deadline_s = time.monotonic() + ENABLE_TIMEOUT_S
+    while not (entry := controller.state(cluster.folder)).get("ready"):
+        if time.monotonic() > deadline_s:
+            text = f"the experiment controller is not ready: {entry.get('detail')}"
+            raise CommandError(text, hint=f"see `raykube logs {controller.NAME}`", code=NOT_READY)
+        time.sleep(POLL_S)
+
+
+def disable(name: str) -> None:
+    """Stop the experiment controller. Experiment objects and their results stay."""
+    cluster = _running(name)
+    if not controller.state(cluster.folder):
+        _clean_up_after_controller(cluster)  # `chaos serve` may have been killed.
+        raise CommandError(f"the experiment controller is not enabled on {name}")
+    try:
+        control.call(cluster.folder, {"verb": "remove", "name": controller.NAME}, timeout_s=120)
+    except ActorError as error:
+        raise CommandError(f"failed to stop the experiment controller: {error}") from error
+    _clean_up_after_controller(cluster)
+
+
+def _clean_up_after_controller(cluster: ClusterSpec) -> None:
+    try:
+        asyncio.run(execution.recover(cluster.folder))
+        asyncio.run(mesh_controller.release(cluster.folder))
+    except (ApiError, ClientError) as error:
+        hint = "run `raykube chaos disable` again when the API server responds"
+        raise CommandError(f"failed to release Chaos Mesh's objects: {error}", hint=hint) from error
+
+
+# ---- the catalogue
+
+
+def list_catalogue(output: str) -> None:
+    found = files.descriptions()
+    rows = [("EXPERIMENT", "DESCRIPTION"), *found.items()]
+    click.echo(json.dumps(found, indent=2) if output == "json" else lines(rows))
+
+
+def show(experiment: str) -> None:
+    click.echo(config_files.text(files.find(experiment).read_bytes(), experiment).rstrip())

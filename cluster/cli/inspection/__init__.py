@@ -1,0 +1,1 @@
+"""Commands that show the state, logs and problems of clusters."""

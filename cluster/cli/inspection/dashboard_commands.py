@@ -1,0 +1,145 @@
+"""Implements `raykube dashboard`, and the feed that it runs on the supervisor's host."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import sys
+import tempfile
+import time
+import webbrowser
+from dataclasses import replace
+from html import escape
+from pathlib import Path
+
+import click
+
+from actors import discovery
+from actors.seams import Seams, system_seams
+from cluster.chaos.verdict import Row
+from cluster.cli.directory import clusters, state
+from cluster.cli.errors import NO_CLUSTER, CommandError
+from cluster.cli.experiments import experiment_files
+from cluster.cli.inspection import status
+from cluster.cli.rootless import namespaces, reexec
+from cluster.cli.rootless.sockets import InsideNetwork
+from cluster.compose import copies
+from cluster.dashboard import feed
+from cluster.dashboard.commands import CommandFailed, Commands
+from cluster.dashboard.state import State
+
+FEED_PERIOD_S = 0.2
+_PROBLEMS = {
+    state.State.RUNNING: "",
+    state.State.STARTING: "the supervisor does not respond",
+    state.State.STOPPED: "the cluster is stopped; `raykube start` starts it",
+}
+
+
+def serve(
+    name: str, ray_address: str, port: int, read_only: bool, open_browser: bool | None
+) -> None:
+    """Raises CommandError."""
+    if open_browser is None:
+        has_display = bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+        open_browser = has_display and sys.stdout.isatty()
+    # The commands that the dashboard runs have another working directory.
+    os.environ["RAYKUBE_HOME"] = str(clusters.home().absolute())
+    with tempfile.TemporaryDirectory(prefix="raykube-dashboard-") as directory:
+        asyncio.run(_serve(name, ray_address, port, read_only, open_browser, Path(directory)))
+
+
+async def _serve(
+    name: str, ray_address: str, port: int, read_only: bool, open_browser: bool, directory: Path
+) -> None:
+    from cluster.dashboard.server import Dashboard  # The feed's process does not need the views.
+    from cluster.dashboard.views.page import Settings
+
+    os.environ.pop("RAYKUBE_NAME", None)
+    options = ["--name", name] * (name != "default") + ["--ray-address", ray_address] * bool(
+        ray_address
+    )
+    commands = Commands([sys.executable, "-P", "-m", "cluster.cli"], options, directory)
+    known = await _first_state(name, commands, directory, is_directed=bool(ray_address))
+    settings = Settings(name, read_only, experiment_files.descriptions())
+    dashboard = Dashboard(known, settings, commands, _seams(name), directory)
+    try:
+        url = await dashboard.start(port)
+    except OSError as error:
+        hint = "choose another --port, or leave it out"
+        raise CommandError(
+            f"failed to listen on port {port}: {error.strerror}", hint=hint
+        ) from None
+    stopped = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # nohup
+            asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    try:
+        click.echo(url)
+        click.echo("Open this URL in a browser on this host. Ctrl-C stops the dashboard.", err=True)
+        if open_browser:
+            _open(url, directory)
+        await stopped.wait()
+    finally:
+        await dashboard.stop()
+
+
+async def _first_state(
+    name: str, commands: Commands, directory: Path, *, is_directed: bool
+) -> State:
+    """Start from this host's copy if there is one, so that a lost supervisor is no obstacle."""
+    known, folder = State(), copies.best(str(clusters.folder(name)))
+    if not is_directed:
+        with contextlib.suppress(FileNotFoundError):
+            age_s = discovery.age_s(folder) or 0.0
+            parts = {"access": feed.access(folder), "components": discovery.read(folder)}
+            feed.apply(
+                known,
+                parts | {"problem": "connecting", "reported_s": time.time() - age_s},
+                directory,
+            )
+            return known
+    try:
+        await feed.follow_once(known, commands, directory, "--once")
+    except (CommandFailed, TimeoutError) as error:
+        raise CommandError(
+            str(error) or f"cluster {name} does not respond", code=NO_CLUSTER
+        ) from None
+    return known
+
+
+def _seams(name: str) -> Seams:
+    inside = reexec.is_for_this_user() and namespaces.recorded(clusters.folder(name))
+    return replace(system_seams(), network=InsideNetwork(inside)) if inside else system_seams()
+
+
+def _open(url: str, directory: Path) -> None:
+    """Open the URL through a private file: other users can read a browser's command line."""
+    file = directory / "open.html"
+    file.write_text(f'<meta http-equiv="refresh" content="0;url={escape(url)}">', encoding="utf-8")
+    webbrowser.open(file.as_uri())
+
+
+def print_feed(name: str, once: bool, run: str) -> None:
+    """Print until the reader closes the pipe. Raises CommandError."""
+    folder = clusters.load(name).folder
+    if run:
+        click.echo(feed.result(folder, run))
+        return
+    producer = feed.Producer(folder)
+    while True:
+        click.echo(json.dumps(producer.changes(_report(name))))
+        if once:
+            return
+        time.sleep(FEED_PERIOD_S)
+
+
+def _report(name: str) -> Row:
+    """Raises CommandError once this host no longer has the cluster's directory."""
+    cluster = clusters.load(name)
+    components, age_s, found = status.observe(cluster.folder, cluster)
+    reported_s = round(time.time() - age_s) if age_s else None
+    return {"components": components, "problem": _PROBLEMS[found], "reported_s": reported_s}

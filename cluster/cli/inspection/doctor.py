@@ -1,0 +1,173 @@
+"""`raykube doctor`: checks this host and its clusters, and gives a remedy for each finding."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import os
+import resource
+import shutil
+import subprocess
+import textwrap
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from typing import Literal
+
+import click
+
+from actors import control
+from actors.errors import ActorError
+from actors.hosts import ray_version
+from cluster.cli.directory import clusters, kubeconfig, state
+from cluster.cli.errors import CommandError
+from cluster.cli.inspection import status
+from cluster.cli.lifecycle import certificate_renewal
+from cluster.cli.rootless import namespaces
+from cluster.compose import ClusterSpec
+from cluster.kubelet.cgroups import detection
+from cluster.kubelet.network import availability
+
+Level = Literal["ok", "warning", "error"]
+GIB = 1 << 30
+FREE_DISK_SHARE, FREE_MEMORY_BYTES, OPEN_FILES, CERTIFICATE_DAYS = 0.1, GIB, 4096, 30
+_PROGRAMS = {
+    ("kubectl",): ("you cannot run kubectl", "see https://kubernetes.io/docs/tasks/tools/"),
+    ("nft",): ("Services run in userspace, without NetworkPolicies", "apt install nftables"),
+    ("haproxy",): ("Ingresses and Gateways are not served", "apt install haproxy"),
+}
+_ROOTLESS_PROGRAMS = {
+    ("newuidmap",): ("containers cannot run as other users", "apt install uidmap"),
+    ("pasta", "slirp4netns"): ("pods cannot reach external networks", "apt install passt"),
+}
+"""Alternative programs, with the consequence of their absence and the remedy."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    level: Level
+    subject: str
+    message: str
+    remedy: str = ""
+
+
+def run(output: str) -> None:
+    """Print all findings. Raises CommandError if one is an error."""
+    findings = [*_host(), *_programs(), *_kubeconfig()]
+    for name in clusters.names():
+        findings += _cluster(name)
+    if output == "json":
+        click.echo(json.dumps([asdict(each) for each in findings], indent=2))
+    for each in findings if output != "json" else ():
+        click.echo(f"{each.level:<8} {each.subject}: {each.message}")
+        if each.remedy:
+            click.echo(textwrap.indent(f"remedy: {each.remedy}", " " * 9))
+    if errors := [each.subject for each in findings if each.level == "error"]:
+        raise CommandError(f"checks failed: {', '.join(dict.fromkeys(errors))}")
+
+
+def _check(is_ok: bool, subject: str, fact: str, remedy: str, level: Level = "warning") -> Finding:
+    return Finding("ok", subject, fact) if is_ok else Finding(level, subject, fact, remedy)
+
+
+def _host() -> Iterator[Finding]:
+    version = ray_version.installed()
+    is_known, newest = ray_version.is_known(version), "{}.{}".format(*ray_version.NEWEST_KNOWN)
+    fact = f"version {version or 'unknown'}{'' if is_known else ', which is untested'}"
+    yield _check(is_known, "Ray", fact, f"if clusters fail to start: pip install 'ray=={newest}.*'")
+    home = clusters.home().absolute()
+    existing = next(path for path in (home, *home.parents) if os.path.exists(path))
+    is_writable = existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)
+    fact = f"{home} is {'' if is_writable else 'not '}writable"
+    remedy = "set RAYKUBE_HOME to a directory that you can write"
+    yield _check(is_writable, "directory", fact, remedy, "error")
+    total, _, free = shutil.disk_usage(existing)
+    fact = f"{free / GIB:.1f} of {total / GIB:.0f} GiB are free in {existing}"
+    remedy = f"free some space: below {FREE_DISK_SHARE:.0%}, nodes may evict pods"
+    yield _check(free >= total * FREE_DISK_SHARE, "disk", fact, remedy)
+    with open("/proc/meminfo", encoding="utf-8") as file:
+        available = next(int(line.split()[1]) << 10 for line in file if "MemAvailable" in line)
+    remedy = "stop other programs, or use `raykube up --members 1 --nodes 1`"
+    fact = f"{available / GIB:.1f} GiB are available"
+    yield _check(available >= FREE_MEMORY_BYTES, "memory", fact, remedy)
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    remedy = f"raise nofile to at least {OPEN_FILES} in /etc/security/limits.conf"
+    yield _check(not 0 <= limit < OPEN_FILES, "open files", f"the hard limit is {limit}", remedy)
+    if os.geteuid() == 0:
+        reason = availability.why_not()
+        remedy = "in a container, use --privileged; otherwise pods share the host's network"
+    else:
+        reason = _why_no_user_namespaces()
+        remedy = f"install util-linux and allow user namespaces ({namespaces.HINT}), or run as root"
+    yield _check(not reason, "pod networks", reason or "each pod gets its own network", remedy)
+
+
+def _why_no_user_namespaces() -> str:
+    try:
+        done = subprocess.run([*namespaces.MAKE, "true"], capture_output=True, timeout=60)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error)
+    return (done.stderr.decode(errors="replace").strip() or "failed") if done.returncode else ""
+
+
+def _programs() -> Iterator[Finding]:
+    needed = _PROGRAMS | (_ROOTLESS_PROGRAMS if os.geteuid() else {})
+    for names, (consequence, remedy) in needed.items():
+        if path := next(filter(None, map(shutil.which, names)), None):
+            yield Finding("ok", names[0], path)
+            continue
+        if any(shutil.which(name, path="/usr/sbin:/sbin") for name in names):
+            remedy = "add /usr/sbin to PATH"
+        yield Finding("warning", names[0], f"not found, so {consequence}", remedy)
+
+
+def _kubeconfig() -> Iterator[Finding]:
+    path = kubeconfig.default_path()
+    if not os.path.exists(path):
+        return
+    try:
+        context = kubeconfig.read(path).get("current-context") or "not set"
+    except (OSError, ValueError) as error:
+        yield Finding("error", "kubeconfig", str(error), "correct the file, or set KUBECONFIG")
+        return
+    names = clusters.names()
+    is_ours = not names or context in map(kubeconfig.context_name, names)
+    remedy = f"to use a cluster of raykube: raykube export kubeconfig --name {''.join(names[:1])}"
+    yield _check(is_ours, "kubeconfig", f"the current context in {path} is {context}", remedy)
+
+
+def _cluster(name: str) -> list[Finding]:
+    subject = f"cluster {name}"
+    try:
+        cluster = clusters.load(name)
+        if state.of(cluster) is state.State.STOPPED:
+            return [Finding("ok", subject, f"stopped; `raykube start --name {name}` starts it")]
+        return [*_running(cluster, subject)] or [Finding("ok", subject, "all components are ready")]
+    except CommandError as error:
+        return [Finding("error", subject, str(error), error.hint)]
+    except ActorError as error:
+        remedy = f"see `raykube logs supervisor --name {name}`; `raykube stop`, then `start`"
+        return [Finding("error", subject, f"the supervisor does not respond: {error}", remedy)]
+    except (OSError, ValueError) as error:
+        text = f"failed to read {clusters.folder(name)}: {error}"
+        return [Finding("error", subject, text, "repair that file, or `raykube up --restore FILE`")]
+
+
+def _running(cluster: ClusterSpec, subject: str) -> Iterator[Finding]:
+    option = f"--name {cluster.name}"
+    components = control.call(cluster.folder, {"verb": "picture"}, timeout_s=status.STALE_S)
+    for text, remedy in status.problems(components, is_stale=False, disk_full=False):
+        yield Finding("error", subject, text, remedy)
+    for component, entry in sorted(components.items()):
+        if not entry["ready"]:
+            text = f"{component} is not ready: {entry['detail'] or entry['phase']}"
+            yield Finding("error", subject, text, f"see `raykube logs {component} {option}`")
+    first = min(certificate_renewal.found(cluster), key=lambda each: each.ends)
+    if (first.ends - datetime.datetime.now(datetime.UTC)).days < CERTIFICATE_DAYS:
+        text = f"the certificate {first.name} expires on {first.ends:%Y-%m-%d}"
+        yield Finding("warning", subject, text, f"raykube certificates renew {option}")
+    nodes = [path for path in map(cluster.node_folder, cluster.node_names) if os.path.isdir(path)]
+    if cluster.runtime == "process" and nodes and not any(map(detection.recorded, nodes)):
+        remedy = "`raykube stop`, then `systemd-run --user --scope raykube start`"
+        if os.geteuid() == 0:
+            remedy = "make /sys/fs/cgroup writable, then `raykube stop` and `raykube start`"
+        yield Finding("warning", subject, "pods have no CPU and memory limits", remedy)

@@ -1,0 +1,113 @@
+"""`raykube export logs`: collects what is needed to debug a cluster afterwards, as in CI."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from actors import discovery
+from actors.hosts import ray_version
+from actors.tasks import wait_for
+from actors.version import VERSION
+from cluster.cli.directory import clusters
+from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.inspection import logs
+from cluster.cli.nodes.simulated_nodes import with_api
+from cluster.client import Client
+from cluster.compose import ClusterSpec
+from cluster.harness import diagnostics
+from cluster.machinery import meta
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+
+REQUEST_S = 30.0
+_MAY_HOLD_PASSWORDS = ("proxies", "cloud_config", "kubelet", "registries")
+
+
+def run(name: str, directory: str | None) -> None:
+    """Export what can be read, and warn about the rest: a broken cluster needs its logs most."""
+    cluster = clusters.load_copy(name)
+    target = Path(directory or tempfile.mkdtemp(prefix=f"raykube-{name}-logs-"))
+    if target.resolve().is_relative_to(clusters.folder(name).resolve()):
+        text = f"failed to export to {target}: it is inside the cluster's directory"
+        raise CommandError(text, hint="choose another directory", code=USAGE)
+    target.mkdir(parents=True, exist_ok=True)
+    versions = {"raykube": VERSION, "ray": ray_version.installed(), "python": sys.version}
+    settings = {k: v for k, v in cluster.to_dict().items() if k not in _MAY_HOLD_PASSWORDS}
+    _write_json(target / "settings.json", {"versions": versions, "settings": settings})
+    _write_json(target / "status.json", components := discovery.read(cluster.folder))
+    shutil.copytree(clusters.folder(name) / "logs", target / "components", dirs_exist_ok=True)
+    for component in components:
+        if logs.is_remote(cluster, component):
+            with _skipping(f"the log of {component}"):
+                text = "".join(logs.read(cluster, component, follow=False, tail=None))
+                _write(target / "components" / f"{component}.log", text)
+    for node in clusters.folder(name).glob("nodes/*/logs/pods"):
+        with _skipping(f"some logs of {node.parents[1].name}"):
+            shutil.copytree(node, target / "pods", symlinks=True, dirs_exist_ok=True)
+    with _skipping("nodes, pods and events"):
+        with_api(cluster, lambda client: _from_api(client, cluster, target))
+    print(target)
+
+
+@contextlib.contextmanager
+def _skipping(what: str) -> Iterator[None]:
+    try:
+        yield
+    except (CommandError, ApiError, OSError) as error:
+        print(f"warning: failed to export {what}: {str(error) or 'timeout'}", file=sys.stderr)
+
+
+async def _from_api(client: Client, cluster: ClusterSpec, target: Path) -> None:
+    nodes, pods, events = [
+        (await wait_for(client.list(resource), REQUEST_S))["items"]
+        for resource in ("nodes", "pods", "events")
+    ]
+    _write_json(target / "nodes.json", nodes)
+    _write_json(target / "pods.json", [without_environment(pod) for pod in pods])
+    _write(target / "events.txt", "".join(f"{line}\n" for line in diagnostics.event_lines(events)))
+    remote = {meta.name(node) for node in nodes if logs.is_remote(cluster, meta.name(node))}
+    for pod in pods:
+        if pod["spec"].get("nodeName") in remote:
+            with _skipping(f"the logs of pod {meta.key(pod)}"):
+                await _remote_logs(client, pod, target / "pods")
+
+
+async def _remote_logs(client: Client, pod: Object, target: Path) -> None:
+    name, namespace = meta.name(pod), meta.namespace(pod)
+    directory = target / f"{namespace}_{name}_{pod['metadata']['uid']}"
+    for container, previous in diagnostics.started_containers(pod):
+        reading = diagnostics.read_log(client, name, namespace, container, previous=previous)
+        file = "previous.log" if previous else "current.log"
+        _write(directory / container / file, await wait_for(reading, REQUEST_S))
+
+
+def without_environment(pod: Object) -> Object:
+    """Return the pod without the values of its variables, which often hold passwords."""
+    spec, metadata = dict(pod["spec"]), dict(pod["metadata"])
+    for field in {"containers", "initContainers", "ephemeralContainers"} & set(spec):
+        spec[field] = [
+            each | {"env": [{k: v for k, v in var.items() if k != "value"} for var in each["env"]]}
+            if each.get("env")
+            else each
+            for each in spec[field]
+        ]
+    metadata.pop("managedFields", None)
+    annotations = metadata["annotations"] = dict(metadata.get("annotations") or {})
+    annotations.pop("kubectl.kubernetes.io/last-applied-configuration", None)
+    return pod | {"metadata": metadata, "spec": spec}
+
+
+def _write_json(path: Path, value: Any) -> None:
+    _write(path, json.dumps(value, indent=2) + "\n")
+
+
+def _write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")

@@ -1,0 +1,91 @@
+"""`raykube logs`: prints or follows a component's log file, on any host."""
+
+from __future__ import annotations
+
+import collections
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from actors import discovery, ports
+from actors.errors import ActorError
+from actors.placement import Machine, find
+from cluster.cli import timeouts
+from cluster.cli.directory import clusters
+from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import startup
+from cluster.compose import ClusterSpec
+
+SILENCE_S = 60.0
+
+
+def run(name: str, component: str, follow: bool, tail: int) -> None:
+    """Raises CommandError."""
+    for text in read(clusters.load_copy(name), component, follow, tail):
+        click.echo(text, nl=False)
+
+
+def read(cluster: ClusterSpec, component: str, follow: bool, tail: int | None) -> Iterator[str]:
+    """Yield a component's log from its host; all of it if `tail` is None. Raises CommandError."""
+    path = _path(cluster, component)
+    try:
+        if is_remote(cluster, component):
+            yield from _remote(
+                cluster, Machine.pinned(_pin(cluster, component)), path, follow, tail
+            )
+        else:
+            yield from lines(path, follow, tail)
+    except FileNotFoundError:
+        hint = f"there are: {', '.join(_known(cluster))}"
+        raise CommandError(f"no log of {component!r}", hint=hint) from None
+
+
+def is_remote(cluster: ClusterSpec, component: str) -> bool:
+    if not cluster.home or not (pin := _pin(cluster, component)):
+        return False
+    return not (ports.is_this_host(pin) and Path(_path(cluster, component)).exists())
+
+
+def _path(cluster: ClusterSpec, component: str) -> str:
+    return str(clusters.folder(cluster.name) / "logs" / f"{Path(component).name}.log")
+
+
+def _pin(cluster: ClusterSpec, component: str) -> str:
+    return str(discovery.read(cluster.folder).get(component, {}).get("host", ""))
+
+
+def _known(cluster: ClusterSpec) -> list[str]:
+    here = {entry.stem for entry in Path(cluster.path("logs")).glob("*.log")}
+    return sorted(here | set(discovery.read(cluster.folder)))
+
+
+def _remote(
+    cluster: ClusterSpec, known: Machine, path: str, follow: bool, tail: int | None
+) -> Iterator[str]:
+    from actors.hosts import ray as ray_host
+
+    try:
+        ray_host.connect(startup.ray_address_of(cluster), cluster.name)
+        try:
+            machine = find(known, ray_host.machines())
+            if machine is None:
+                raise CommandError(f"{known.address} is not in the Ray cluster: its log is there")
+            texts = ray_host.follow(machine, f"{__name__}:lines", path, follow, tail, True)
+            yield from timeouts.each_within(SILENCE_S, f"reading {path}", texts)
+        finally:
+            if not timeouts.abandoned.is_set():
+                ray_host.disconnect()
+    except ActorError as error:
+        raise CommandError(str(error), hint="the log is stored on that host") from error
+
+
+def lines(path: str, follow: bool, tail: int | None, heartbeat: bool = False) -> Iterator[str]:
+    """Yield the last `tail` lines, then new ones. `heartbeat`: yield "" when there are none."""
+    with open(path, encoding="utf-8", errors="replace") as log:
+        yield "".join(collections.deque(log, maxlen=tail))
+        while follow:
+            if (new := log.read()) or heartbeat:
+                yield new
+            time.sleep(0.2)

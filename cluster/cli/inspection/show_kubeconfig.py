@@ -1,0 +1,21 @@
+"""`raykube kubeconfig`: prints the administrator's kubeconfig."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from cluster.cli.directory import clusters, kubeconfig
+
+
+def run(name: str) -> None:
+    cluster = clusters.load_copy(name)
+    click.echo(Path(cluster.path("kubeconfig")).read_text(encoding="utf-8"), nl=False)
+
+
+def export(name: str, path: str) -> None:
+    """Merge the cluster's context into a file. Raises CommandError."""
+    target = Path(path) if path else kubeconfig.default_path()
+    kubeconfig.merge(target, kubeconfig.read(Path(clusters.load_copy(name).path("kubeconfig"))))
+    click.echo(f"The current context in {target} is {kubeconfig.context_name(name)}.", err=True)

@@ -1,0 +1,43 @@
+"""Warnings in `raykube status` about lost hosts and an unreachable Ray head."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from actors.supervision import Phase
+from cluster.cli.directory import state
+from cluster.compose import ClusterSpec
+
+_FILE = "ray-head"
+
+
+def note_head(cluster: ClusterSpec, address: str) -> None:
+    Path(cluster.path(_FILE)).write_text(address, encoding="utf-8")
+
+
+def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the warnings, each with recovery instructions."""
+    path = Path(cluster.path(_FILE))
+    if path.exists() and not state.accepts(head := path.read_text(encoding="utf-8")):
+        yield (
+            f"Ray's head at {head} does not answer. What runs goes on for 60 s, or as long as "
+            "RAY_gcs_rpc_server_reconnect_timeout_s if set, but are not restarted if they exit.\n"
+            "  start the head with its data again (`ray start --head`); else, when Ray runs on all "
+            "machines again, `raykube start`"
+        )
+    yield from away(picture)
+
+
+def away(picture: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a warning for each host that has left the Ray cluster."""
+    machines: dict[str, dict[str, str]] = {}
+    for name, entry in picture.items():
+        if entry["phase"] == Phase.AWAY:
+            machines.setdefault(entry["host"].partition("=")[2], {})[name] = entry["kind"]
+    for machine, missing in sorted(machines.items()):
+        names = ", ".join(sorted(missing))
+        yield f"{machine} has left the Ray cluster, with {names}: `ray start` there brings it back"
+        if set(missing.values()) - {"node"}:
+            yield f"  if it is lost: `raykube replace-machine {machine}` moves its components"

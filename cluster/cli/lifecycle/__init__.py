@@ -1,0 +1,1 @@
+"""Commands that start, stop, restart, upgrade and delete an existing cluster."""

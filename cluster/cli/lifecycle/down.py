@@ -1,0 +1,44 @@
+"""`raykube down`: stops all components of a cluster in any state and removes its files."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from pathlib import Path
+
+from cluster.cli.directory import client_files, clusters, kubeconfig
+from cluster.cli.lifecycle import host_cleanup, shutdown
+from cluster.cli.progress import Progress
+from cluster.compose import ClusterSpec
+
+
+def run(name: str, everything: bool, force: bool, quiet: bool) -> None:
+    """Remove one cluster, or all of the user's clusters. Raises CommandError."""
+    progress = Progress(quiet=quiet)
+    for each in clusters.names() if everything else [name]:
+        cluster = clusters.load(each)
+        with progress.step(f"Removing cluster {each}"):
+            remove(cluster, force=force)
+
+
+def remove(cluster: ClusterSpec, *, force: bool = False) -> None:
+    """Stop the cluster's processes, then remove its files and kubeconfig entries.
+
+    Raises CommandError if a process may still be running. The directory is then kept for a retry.
+    """
+    shutdown.end(cluster, host_cleanup.end_pods, host_cleanup.remove_cluster, force=force)
+    _forget_kubeconfig(cluster)
+    clusters.forget(cluster.name)
+
+
+def keep_logs(cluster: ClusterSpec) -> Path:
+    """Copy the cluster's logs to a temporary directory before the cluster is removed."""
+    target = Path(tempfile.mkdtemp(prefix=f"raykube-{cluster.name}-logs-"))
+    shutil.copytree(cluster.path("logs"), target, dirs_exist_ok=True)
+    return target
+
+
+def _forget_kubeconfig(cluster: ClusterSpec) -> None:
+    recorded = client_files.recorded(cluster)
+    if recorded.exists():
+        kubeconfig.remove(Path(recorded.read_text()), cluster.name)

@@ -1,0 +1,135 @@
+"""Stops a cluster's components on all its hosts, for `stop` and `down`."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from actors import control, placement, replica
+from actors.errors import ActorError, HostUnavailable, JoinRefused
+from actors.fencing import Term
+from actors.hosts import ray_head
+from actors.placement import Machine
+from cluster.cli import timeouts
+from cluster.cli.directory import host_records
+from cluster.cli.directory.host_records import Remembered
+from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import host_cleanup, startup
+from cluster.compose import ClusterSpec, copies
+
+STOP_S, FORCED_STOP_S = 180.0, 30.0
+"""How long the supervisor may take to stop all actors. The remaining ones are killed."""
+ELSEWHERE_S, FORCED_ELSEWHERE_S = 600.0, 120.0
+"""How long the cleanup on all other hosts may take."""
+
+EndPods = Callable[[str, Sequence[str]], None]
+"""Stops the pods of some nodes of a cluster's directory: a function of `host_cleanup`."""
+
+
+def end(cluster: ClusterSpec, here: EndPods, elsewhere: EndPods, *, force: bool = False) -> None:
+    """Stop the actors, the private Ray head if there is one, and the pods on all hosts.
+
+    Raises CommandError if a host cannot be reached, unless `force` is set. It may be repeated.
+    """
+    with contextlib.suppress(ActorError):  # It may be dead, or may never have been started.
+        control.call(cluster.folder, {"verb": "stop"}, timeout_s=FORCED_STOP_S if force else STOP_S)
+    known = host_records.recall(cluster.folder)
+    if (head := ray_head.load(cluster.folder)) is not None:
+        ray_head.end(head)
+    elif address := startup.ray_address_of(cluster):
+        work = partial(_end_elsewhere, cluster, address, known, elsewhere, force)
+        try:
+            missing = timeouts.within(FORCED_ELSEWHERE_S if force else ELSEWHERE_S, "Ray", work)
+        except HostUnavailable:
+            missing = [each for each in known if not each.here]
+        if missing and not force:
+            raise _unreachable(cluster, missing)
+        if missing:
+            print(f"warning: {_unreachable(cluster, missing)}", file=sys.stderr)
+        host_cleanup.kill_actors(cluster.folder)
+    try:
+        for each in known:
+            if each.here:
+                here(cluster.folder, each.nodes)
+    except OSError as error:
+        raise CommandError(str(error), hint="then try again") from error
+    _release_reservations(cluster)
+
+
+def _release_reservations(cluster: ClusterSpec) -> None:
+    """Return the pods' resources to Ray. The pods have stopped, so no GPU gets two owners."""
+    if not cluster.share_resources or not (address := startup.ray_address_of(cluster)):
+        return
+    from actors.hosts import ray as ray_host
+    from actors.hosts import ray_reservations
+
+    with contextlib.suppress(HostUnavailable):  # Reservations are lost with Ray's head.
+        ray_host.connect(address, cluster.name)
+        try:
+            ray_reservations.release_all(cluster.name)
+        finally:
+            ray_host.disconnect()
+
+
+def _end_elsewhere(
+    cluster: ClusterSpec, address: str, known: Sequence[Remembered], end_pods: EndPods, force: bool
+) -> list[Remembered]:
+    """Stop the cluster on the other hosts, and return the hosts that were unreachable."""
+    from actors.hosts import ray as ray_host
+
+    came, others = host_records.of_added(cluster.folder), [each for each in known if not each.here]
+    # These hosts belong to the cluster. Otherwise Ray may have terminated them.
+    if cluster.each_machine:
+        came, others = [], others + came
+    try:
+        ray_host.connect(address, cluster.name)
+    except HostUnavailable as error:
+        if isinstance(error, JoinRefused) and others and not force:
+            raise CommandError(str(error), hint="then try again") from error
+        return others  # The Ray cluster is gone, and all actors with it.
+    try:
+        ray_host.end_namespace(cluster.name)
+        live = ray_host.machines()
+        if not force and any(placement.find(each.machine, live) is None for each in others):
+            # Keep the files, so that a retry works on every host.
+            end_pods = host_cleanup.halt_pods
+        for each in came:
+            _end_on(cluster, each, live, host_cleanup.remove_cluster, force)
+        return [each for each in others if not _end_on(cluster, each, live, end_pods, force)]
+    finally:
+        ray_host.disconnect()
+
+
+def _end_on(
+    cluster: ClusterSpec, known: Remembered, live: Sequence[Machine], end_pods: EndPods, force: bool
+) -> bool:
+    from actors.hosts import ray as ray_host
+
+    machine = placement.find(known.machine, live)
+    if machine is None:
+        return False
+    try:
+        term, cluster_id = replica.read_term(cluster.folder)
+        if cluster_id:  # A former supervisor's host may not know that it was replaced.
+            later = Term(term.number + 1, cluster.home)
+            ray_host.ask(machine, f"{copies.__name__}:demote", cluster.folder, later, cluster_id)
+        ray_host.ask(
+            machine, f"{end_pods.__module__}:{end_pods.__name__}", cluster.folder, known.nodes
+        )
+    except HostUnavailable:
+        return False
+    except (ActorError, OSError) as error:
+        if force:
+            return False
+        raise CommandError(f"{machine.address}: {error}", hint="then try again") from error
+    return True
+
+
+def _unreachable(cluster: ClusterSpec, missing: Sequence[Remembered]) -> CommandError:
+    names = ", ".join(each.machine.host or each.machine.address for each in missing)
+    return CommandError(
+        f"{names} cannot be reached: pods and keys of cluster {cluster.name} may still be there",
+        hint="try again once Ray runs there; --force skips those hosts",
+    )

@@ -1,0 +1,142 @@
+"""`raykube start`: starts a cluster again after a stop or a reboot."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from actors import added
+from actors.errors import ActorError
+from actors.hosts import ray_head
+from cluster.cli.creation import host_ports, proxy_modes
+from cluster.cli.creation.up_options import UpOptions
+from cluster.cli.directory import client_files, clusters, kubeconfig, relocation, state
+from cluster.cli.errors import USAGE, CommandError
+from cluster.cli.lifecycle import startup
+from cluster.cli.lifecycle.startup import Deadline
+from cluster.cli.multihost import host_selection
+from cluster.cli.progress import Progress
+from cluster.cli.rootless import namespaces, reexec
+from cluster.compose import ClusterSpec
+
+FIXED = (
+    "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
+    "service_cluster_ip_range", "api_port",
+)  # fmt: skip
+"""Fields that cannot change after the cluster is created."""
+_FIELDS = {
+    "backup_every": "backup_every_s",
+    "kubelet_config": "kubelet",
+    "machine_grace_period": "machine_grace_period_s",
+    "pod_network": "pod_networks",
+    "scheduler_config": "scheduler_configuration",
+}
+"""Maps option names to field names where they differ."""
+
+
+def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
+    """Start the cluster unless it is already running. Raises CommandError."""
+    if (code := host_selection.route(name, ray_address, host_selection.Need.START, {})) is not None:
+        sys.exit(code)
+    cluster, progress = clusters.load(name), Progress(quiet=quiet)
+    if state.of(cluster) is state.State.STOPPED:
+        _start(cluster, ray_address, Deadline(wait), progress)
+        return
+    progress.say(f"Cluster {name} is running already.")
+    if wait > 0:
+        startup.wait_ready(cluster, Deadline(wait), progress)
+
+
+def again(options: UpOptions, settings: Mapping[str, Any]) -> None:
+    """Start a stopped cluster for `raykube up`, changed by the given options."""
+    if options.restore:
+        raise CommandError(
+            f"cluster {options.name} exists, with a store of its own",
+            hint="start from the backup under another --name",
+            code=USAGE,
+        )
+    cluster = requested(options, settings)
+    proxy_modes.checked(cluster)
+    if options.kubeconfig:
+        client_files.recorded(cluster).write_text(str(Path(options.kubeconfig).absolute()))
+    _start(cluster, options.ray_address, Deadline(options.wait), Progress(quiet=options.quiet))
+
+
+def requested(options: UpOptions, settings: Mapping[str, Any]) -> ClusterSpec:
+    """Return the stopped cluster with the settings of the given options. Raises CommandError."""
+    fields = {_FIELDS.get(option, option) for option in options.given} & set(settings)
+    if "nodes" in fields:
+        fields = fields - {"nodes"} if settings["each_machine"] else fields
+        fields.add("each_machine")
+    return changed(clusters.load(options.name), {field: settings[field] for field in fields})
+
+
+def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
+    """Apply changed options to the spec. Raises CommandError if a change would lose state."""
+    for field in FIXED:
+        if wanted.get(field, getattr(cluster, field)) != getattr(cluster, field):
+            raise _refusal(cluster, field, wanted[field])
+    if wanted.get("nodes", cluster.nodes) < cluster.nodes:
+        raise _refusal(cluster, "nodes", wanted["nodes"])
+    return replace(cluster, **wanted)
+
+
+def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
+    text = f"cluster {cluster.name} was made with {field}={getattr(cluster, field)}, not {value}"
+    if field == "each_machine":
+        text = f"cluster {cluster.name} was made with{'out' * value} --nodes auto"
+    hint = (
+        f"`raykube start --name {cluster.name}` starts it as it is; another --name makes a new one"
+    )
+    if field == "nodes":
+        hint = f"`raykube start --name {cluster.name}`, then `raykube nodes remove NODE`"
+    return CommandError(text, hint=hint, code=USAGE)
+
+
+def _start(cluster: ClusterSpec, ray_address: str, deadline: Deadline, progress: Progress) -> None:
+    """Start a stopped cluster. A failure leaves its directory unchanged. Raises CommandError."""
+    clusters.reserve(cluster)
+    if (head := ray_head.load(cluster.folder)) is not None:
+        ray_head.end(head)  # Stop its remaining processes.
+    clusters.check_addresses(cluster)
+    host_ports.check(host_ports.with_registry(cluster.port_mappings, cluster.local_registry))
+    if cluster.pod_networks and reexec.is_for_this_user():
+        sys.exit(reexec.begin(cluster.name, (cluster.network, cluster.api_port), _namespaces()))
+    relocation.follow(cluster)
+    cluster = clusters.save(with_added_fleets(cluster))
+    ray_address = ray_address or startup.ray_address_of(cluster)
+    try:
+        startup.start(cluster, ray_address, None, deadline, progress, must=False)
+    except ActorError as error:
+        raise deadline.failure(error, "nothing is lost: `raykube start` tries again") from error
+    target = refresh_kubeconfig(cluster)
+    if deadline.wait_s > 0:
+        startup.wait_ready(cluster, deadline, progress)
+    startup.greet(cluster, target, progress)
+
+
+def _namespaces() -> namespaces.Namespaces:
+    try:
+        return namespaces.make()
+    except namespaces.NoNamespaces as error:
+        raise CommandError(
+            str(error), hint="the cluster was created in namespaces and needs them"
+        ) from None
+
+
+def with_added_fleets(cluster: ClusterSpec) -> ClusterSpec:
+    """Add the fleets that were created at runtime to the cluster spec."""
+    fleets = [spec for spec in added.read(cluster.folder) if spec.kind == "fleet"]
+    return replace(cluster, fleets=max(cluster.fleets, len(fleets)))
+
+
+def refresh_kubeconfig(cluster: ClusterSpec) -> Path | None:
+    """Merge the new certificates into the kubeconfig. Return its path unless it is the default."""
+    noted = client_files.recorded(cluster)
+    path = Path(noted.read_text()) if noted.exists() else kubeconfig.default_path()
+    config = kubeconfig.read(Path(cluster.path("kubeconfig")))
+    kubeconfig.merge(path, config)
+    return None if path == kubeconfig.default_path().absolute() else path

@@ -1,0 +1,237 @@
+"""Starts a cluster from its directory, for `up` and `start`."""
+
+from __future__ import annotations
+
+import importlib
+import os
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from actors import discovery
+from actors.group import KEPT
+from actors.hosts import ray_head
+from actors.placement import Machine
+from actors.supervision import Phase
+from cluster import compose
+from cluster.cli.creation import pod_networks, proxy_modes
+from cluster.cli.directory import (
+    added_actors,
+    client_files,
+    clusters,
+    host_records,
+    key_files,
+    kubeconfig,
+)
+from cluster.cli.errors import EXISTS, NOT_READY, CommandError
+from cluster.cli.inspection import status_warnings
+from cluster.cli.lifecycle import supervisors
+from cluster.cli.multihost import shared_hosts
+from cluster.cli.progress import Progress
+from cluster.cli.rootless import namespaces
+
+_LONGER = "try again with a longer --wait, or with --retain to see what runs"
+LONGEST_S = 600.0
+"""Timeout with `--wait 0` for the steps that the command cannot skip."""
+
+
+class Deadline:
+    """The `--wait` timeout, shared by all startup phases. With 0, only mandatory steps wait."""
+
+    def __init__(self, wait_s: float) -> None:
+        self.wait_s = wait_s
+        self._ends_s = time.monotonic() + (wait_s or LONGEST_S)
+
+    def left_s(self) -> float:
+        return max(0.0, self._ends_s - time.monotonic())
+
+    def failure(self, error: Exception, hint: str) -> CommandError:
+        """Return the error to show for a phase that failed with `error`."""
+        if self.left_s() > 0:
+            return CommandError(str(error), hint=hint)
+        text = f"not ready after {self.wait_s:.0f} s: {error}"
+        return CommandError(text, hint=f"{_LONGER}; {hint}" if hint else _LONGER, code=NOT_READY)
+
+
+def start(
+    cluster: compose.ClusterSpec,
+    ray_address: str,
+    restore: str | None,
+    deadline: Deadline,
+    progress: Progress,
+    *,
+    must: bool,
+) -> compose.ClusterSpec:
+    """Start the cluster and return its updated spec.
+
+    With `must`, nothing starts unless pods can have their own networks. Raises HostUnavailable or
+    CommandError.
+    """
+    namespaces.record(cluster.folder, os.environ)
+    private = not ray_address
+    if private:
+        with progress.step("Starting Ray"):
+            ray_address = _start_head(cluster, deadline).address
+    with progress.step("Starting the supervisor"):
+        node_address = ray_address.rpartition(":")[0] if private else None
+        from actors.hosts import ray as ray_host
+
+        ray_host.connect(ray_address, cluster.name, node_address)
+        try:
+            with supervisors.starting_alone(cluster):
+                return _launch(cluster, ray_address, restore, deadline, progress, must=must)
+        finally:
+            ray_host.disconnect()
+
+
+def _start_head(cluster: compose.ClusterSpec, deadline: Deadline) -> ray_head.RayHead:
+    """Start the Ray head while importing Ray, which takes half a second, in a thread.
+
+    Ray reads its environment once, on import, so the variables must be set first. Otherwise the
+    head would reject this process as unauthenticated.
+    """
+    os.environ.update(ray_head.client_environment(cluster.folder))
+    threading.Thread(target=importlib.import_module, args=("ray",), daemon=True).start()
+    return ray_head.start(
+        cluster.folder, cluster.ray_address, preload=compose.MODULES, timeout_s=deadline.left_s()
+    )
+
+
+def _launch(
+    cluster: compose.ClusterSpec,
+    address: str,
+    restore: str | None,
+    deadline: Deadline,
+    progress: Progress,
+    *,
+    must: bool,
+) -> compose.ClusterSpec:
+    """Launch the cluster on the Ray cluster that this process is connected to."""
+    from actors.hosts import ray as ray_host
+
+    if ray_host.is_running(cluster.name):
+        raise CommandError(
+            f"the Ray cluster at {address} already runs a raykube cluster named {cluster.name}",
+            hint="choose another --name",
+            code=EXISTS,
+        )
+    live = ray_host.machines()
+    own = ray_host.own_machine(live)  # The host of the cluster directory.
+    used = host_records.return_to(host_records.recall(cluster.folder), live)
+    there = [machine for machine in used if not machine.away]
+    is_new = not _has_started(cluster)
+    if is_new:
+        cluster = shared_hosts.new(cluster, used, own)
+    if cluster.pod_networks and len(used) > 1:
+        cluster = pod_networks.settled(cluster, there, progress, must=must)
+    if len(used) > 1:
+        cluster = proxy_modes.settled(cluster, there, progress)
+    cluster = shared_hosts.with_ports(cluster, used, is_new=is_new)
+    cluster = clusters.save(located(cluster, own, address))
+    plan = compose.plan(cluster, used, _keys(cluster, restore, there))
+    host_records.check(plan)
+    save(cluster, plan, address)
+    added_actors.renew(cluster, plan)
+    host_records.remember(cluster.folder, plan, used, own)
+    if restore:
+        from cluster.cli.store import store_backup
+
+        store_backup.restore_cluster(cluster, plan, own, restore)
+    ray_host.launch(supervisors.prepare(cluster, plan), own.pin, deadline.left_s())
+    return cluster
+
+
+def located(cluster: compose.ClusterSpec, own: Machine, address: str) -> compose.ClusterSpec:
+    """Add to the spec what commands on other hosts need to find a cluster on an external Ray."""
+    from actors.hosts import ray_cluster
+
+    if address == cluster.ray_address:
+        return cluster
+    status_warnings.note_head(cluster, ray_cluster.head_address())
+    return replace(cluster, home=own.pin)
+
+
+def _keys(
+    cluster: compose.ClusterSpec, restore: str | None, used: Sequence[Machine]
+) -> compose.Keys:
+    """Return the cluster's keys. A new cluster uses the keys of its backup, or generates keys."""
+    if _has_started(cluster):
+        return key_files.read(cluster, used)
+    return compose.new_keys(cluster.name, _keys_of(restore))
+
+
+def _has_started(cluster: compose.ClusterSpec) -> bool:
+    """Return whether a start has ever begun. If so, keys and possibly store data exist."""
+    return Path(cluster.path("store-members")).exists()
+
+
+def _keys_of(restore: str | None) -> bytes:
+    """Return the Secret encryption keys saved next to a backup, if any."""
+    from cluster.cli.store import store_backup
+
+    path = Path(store_backup.keys_of(restore)) if restore else None
+    return path.read_bytes() if path is not None and path.exists() else b""
+
+
+def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> None:
+    """Save the files that the next start needs, and that other commands use without Ray."""
+    for renewed in Path(cluster.path("pki")).glob(f"*{KEPT}"):
+        renewed.unlink()  # The plan has newer certificates.
+    key_files.write(cluster, plan.keys)
+    client_files.save(cluster, plan)
+    Path(cluster.path("ray-address")).write_text(ray_address, encoding="utf-8")
+    Path(cluster.path("actors")).write_text(
+        "\n".join(actor.name for actor in plan.actors), encoding="utf-8"
+    )
+
+
+def ray_address_of(cluster: compose.ClusterSpec) -> str:
+    """Return the address of the external Ray cluster last used, or "" for a private one."""
+    path = Path(cluster.path("ray-address"))
+    address = path.read_text(encoding="utf-8") if path.exists() else ""
+    return "" if address == cluster.ray_address else address
+
+
+def wait_ready(cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress) -> None:
+    """Wait until all components are ready. Raises CommandError naming those that are not."""
+    expected = Path(cluster.path("actors")).read_text(encoding="utf-8").split("\n")
+    expected += supervisors.standby_names(cluster)
+    with progress.step(f"Waiting until {len(expected)} components are ready"):
+        while missing := unready(cluster.folder, expected):
+            if deadline.left_s() == 0:
+                raise CommandError(
+                    f"not ready after {deadline.wait_s:.0f} s:\n" + "\n".join(missing),
+                    hint="try again with a longer --wait, or with --retain: "
+                    "then see `raykube logs COMPONENT`",
+                    code=NOT_READY,
+                )
+            progress.detail(f"{len(expected) - len(missing)} of {len(expected)}")
+            time.sleep(0.05)
+
+
+def unready(folder: str, expected: list[str]) -> list[str]:
+    """Return a line for each component that is not ready, with the status that it reports.
+
+    Components on unavailable hosts are skipped.
+    """
+    picture = discovery.read(folder)
+    lines = []
+    for name in expected:
+        entry = picture.get(name, {})
+        if not entry.get("ready") and entry.get("phase") != Phase.AWAY:
+            said = entry.get("detail") or entry.get("last_error") or entry.get("phase", "unknown")
+            lines.append(f"  {name}: {said}")
+    return lines
+
+
+def greet(cluster: compose.ClusterSpec, target: Path | None, progress: Progress) -> None:
+    progress.say(f"Cluster {cluster.name} is up after {progress.elapsed_s:.1f} s. Next:")
+    option = f" --kubeconfig {target}" if target else ""
+    context = "" if target else f" --context {kubeconfig.context_name(cluster.name)}"
+    progress.say(f"  kubectl{option}{context} get nodes")
+    if cluster.local_registry:
+        progress.say(f"  docker push localhost:{cluster.local_registry}/IMAGE")
+    if cluster.etcd:
+        progress.say(f"  . {cluster.path('etcd.env')} && etcdctl member list")

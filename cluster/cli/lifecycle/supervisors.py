@@ -1,0 +1,164 @@
+"""Prepares a supervisor's start, and replaces a lost supervisor (`raykube take-over`)."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from actors import added, control, fencing, files, replica
+from actors.component import ActorSpec
+from actors.errors import ActorError, HostUnavailable
+from actors.placement import Machine, find
+from actors.repairs import Repair
+from cluster import compose
+from cluster.cli import timeouts
+from cluster.cli.directory import added_actors, clusters, host_records
+from cluster.cli.errors import CommandError
+from cluster.compose import ClusterSpec, copies, per_host
+from cluster.compose.layout import Layout
+
+if TYPE_CHECKING:
+    from actors.hosts.ray import Plan
+
+MUTEX = "start of a supervisor"
+ASK_S = 30.0
+TAKEOVER_S = 300.0
+_TERMS = "cluster.compose.term_record:exchange"
+
+
+def prepare(cluster: ClusterSpec, plan: compose.Plan) -> Plan:
+    """Record what the next supervisor runs, so that a successor can run the same."""
+    for spec in _per_host(cluster):
+        added.drop(cluster.folder, spec.name)
+    for spec in per_host.actors(cluster, plan.layout):
+        added.keep(cluster.folder, spec)
+    if cluster.home:
+        saved = {
+            "actors": [added.to_dict(actor) for actor in plan.actors],
+            "repairs": [asdict(repair) for repair in plan.repairs],
+        }
+        files.replace_json(Path(cluster.path(copies.PLAN)), saved)
+    return _next_term(cluster, plan.actors, plan.repairs)
+
+
+def _next_term(
+    cluster: ClusterSpec, actors: Sequence[ActorSpec], repairs: Sequence[Repair]
+) -> Plan:
+    from actors.hosts.ray import Plan
+
+    term = replica.begin_term(cluster.folder, cluster.home) if cluster.home else None
+    return Plan(cluster.name, cluster.folder, tuple(actors), tuple(repairs), term, _TERMS)
+
+
+def _per_host(cluster: ClusterSpec) -> list[ActorSpec]:
+    return [spec for spec in added.read(cluster.folder) if spec.kind in per_host.KINDS]
+
+
+def standby_names(cluster: ClusterSpec) -> list[str]:
+    return [spec.name for spec in _per_host(cluster) if spec.kind == per_host.STANDBY]
+
+
+def starting_alone(cluster: ClusterSpec) -> AbstractContextManager[None]:
+    """Exclude other hosts that have a replica from starting a supervisor. Raises ActorError."""
+    return _exclusive(cluster.name) if standby_names(cluster) else nullcontext()
+
+
+def _exclusive(name: str) -> AbstractContextManager[None]:
+    from actors.hosts import ray as ray_host
+    from actors.hosts import ray_takeover
+
+    own = ray_host.own_machine(ray_host.machines())
+    return ray_takeover.exclusive(MUTEX, ray_host.namespace(name), own)
+
+
+def follow_members(cluster: ClusterSpec, layout: Layout) -> None:
+    """Move standbys and scheduled backups to the current hosts of the members.
+
+    Raises ActorError.
+    """
+    if not Path(cluster.path(copies.PLAN)).exists():
+        return  # The supervisor is of a version without standbys.
+    desired = {spec.name: spec for spec in per_host.actors(cluster, layout)}
+    for spec in desired.values():
+        control.call(cluster.folder, {"verb": "add", "actor": added.to_dict(spec)})
+    for name in {spec.name for spec in _per_host(cluster)} - set(desired):
+        control.call(cluster.folder, {"verb": "remove", "name": name}, timeout_s=60)
+
+
+def newest_copy(
+    folder: str, hosts: Sequence[Machine], own: Machine, *, complete: bool
+) -> tuple[Machine, replica.Version, bool] | None:
+    """Return the host with the newest copy, its version, and whether it is the primary copy.
+
+    With `complete`, raises HostUnavailable unless all hosts respond.
+    """
+    from actors.hosts import ray_takeover
+
+    others = [host for host in hosts if host != own]
+    offers = ray_takeover.ask_reachable(others, ASK_S, f"{copies.__name__}:offer", folder)
+    responded = [host for host, _ in offers]
+    if complete and (silent := [host.address for host in others if host not in responded]):
+        raise HostUnavailable(f"no response from {', '.join(silent)}, which may have a newer copy")
+    local = copies.offer(folder)
+    found = [(host, offer[0], offer[1]) for host, offer in [(own, local), *offers] if offer]
+    if local is not None:
+        found = [each for each in found if each[1].cluster == local[0].cluster]
+    return max(found, key=lambda each: each[1:], default=None)
+
+
+def hosts_of(folder: str, live: Sequence[Machine]) -> list[Machine]:
+    """Return the live hosts that may have a copy: all of them, unless this host knows better."""
+    if copies.offer(folder) is None:
+        return list(live)
+    known = [each.machine for each in host_records.recall(copies.best(folder))]
+    return [host for host in live if find(host, known) is not None]
+
+
+def take_over(name: str) -> None:
+    """Start a supervisor on this host in place of a lost one. Raises CommandError."""
+    folder = str(clusters.folder(name))
+    if not copies.has_replica(folder):
+        hint = "run the command on a host with a standby: `raykube status` lists them"
+        raise CommandError(f"this host has no replica of cluster {name}", hint=hint)
+    try:
+        term = timeouts.within(TAKEOVER_S, "the takeover", lambda: _take_over(name, folder))
+    except ActorError as error:
+        raise CommandError(f"failed to take over cluster {name}: {error}") from error
+    print(f"The supervisor of cluster {name} now runs on this host, in term {term.number}.")
+
+
+def _take_over(name: str, folder: str) -> fencing.Term:
+    from actors.hosts import ray as ray_host
+
+    ray_host.connect(Path(copies.best(folder), "ray-address").read_text(encoding="utf-8"), name)
+    with _exclusive(name):
+        live = ray_host.machines()
+        own = ray_host.own_machine(live)
+        found = newest_copy(folder, hosts_of(folder, live), own, complete=True)
+        assert found is not None, "this host has a copy"
+        holder, version, _ = found
+        last = Machine.pinned(version.term.host)
+        if not ray_host.has_actors(name, f"{per_host.STANDBY}-"):
+            raise ActorError("it is stopped; `raykube start` starts it")
+        if ray_host.is_running(name) and find(last, live) is not None:
+            raise ActorError(f"Ray reports that the supervisor's host {last.address} is alive")
+        ray_host.end_supervisor(name, ASK_S)
+        expires_s = time.monotonic() + fencing.LEASE_S
+        if holder == own:
+            copy = copies.read(folder)
+        else:
+            copy = ray_host.ask(holder, f"{copies.__name__}:read", folder)
+        time.sleep(max(0.0, expires_s - time.monotonic()))
+        copies.promote(folder, copy, own.pin, own.address)
+        cluster = clusters.load(name)
+        added_actors.move_controller(cluster)
+        saved = json.loads(copy.contents[copies.PLAN])
+        actors = [added.from_dict(actor) for actor in saved["actors"]]
+        plan = _next_term(cluster, actors, [Repair(**repair) for repair in saved["repairs"]])
+        ray_host.launch(plan, own.pin, TAKEOVER_S)
+    return replica.read_term(folder)[0]

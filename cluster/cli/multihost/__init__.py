@@ -1,0 +1,1 @@
+"""Commands for clusters on several hosts, whether real or emulated."""

@@ -1,0 +1,180 @@
+"""Chooses the host on which a command about a cluster runs. `forwarding` runs it there."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Mapping
+from enum import Enum, auto
+from pathlib import Path
+from typing import NamedTuple
+
+from actors import control, ports, replica
+from actors.errors import ActorError, HostUnavailable, JoinRefused
+from actors.fencing import Term
+from actors.placement import Machine
+from cluster.cli import timeouts
+from cluster.cli.directory import clusters, host_records
+from cluster.cli.errors import EXISTS, NO_CLUSTER, CommandError
+from cluster.cli.lifecycle import supervisors
+from cluster.cli.multihost import forwarding
+from cluster.compose import HOME, copies
+
+FIND_S = 100.0
+SUPERVISOR_S = 15.0
+"""How long the supervisor may take to report its host."""
+_RECOVERY = (
+    "if Ray's head is lost for good: start Ray again on the remaining hosts, "
+    "then `raykube start --ray-address auto`"
+)
+
+
+class Need(Enum):
+    """What a command needs from the host on which it runs."""
+
+    SUPERVISOR = auto()
+    COPY = auto()
+    """The command only reads the cluster's directory, so a replica is enough."""
+    START = auto()
+    END = auto()
+    """Like START, the command promotes a replica if it must. It also works without Ray."""
+
+
+class _Target(NamedTuple):
+    host: Machine
+    folder: str
+    is_here: bool
+
+
+def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) -> int | None:
+    """Run the command on another host and return its exit code, or return None to run it here.
+
+    `paths`: see `forwarding.forward`. Raises CommandError.
+    """
+    folder = str(clusters.folder(name))
+    is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
+    is_directed = bool(ray_address) and need is not Need.START
+    if not is_forwarded and not runs_here(folder, need, is_directed=is_directed):
+        try:
+            target = _search(name, ray_address, need)
+        except ActorError as error:
+            if not _works_without_ray(folder, need):
+                raise _failure(error) from error
+        else:
+            if not target.is_here:
+                return forwarding.forward(target.host, target.folder, paths, need is Need.START)
+    if need in (Need.START, Need.END) and copies.best(folder) != folder:
+        _promote(folder)
+    return None
+
+
+def check_is_newest(name: str, ray_address: str) -> None:
+    """Raise CommandError if another host has taken over a cluster that looks stopped here."""
+    folder = str(clusters.folder(name))
+    if runs_here(folder, Need.START, is_directed=False):
+        return
+    try:
+        target = _search(name, ray_address, Need.START)
+    except ActorError as error:
+        raise _failure(error) from error
+    if not target.is_here or copies.best(folder) != folder:
+        text = f"cluster {name} exists, and its supervisor has moved to {target.host.address}"
+        raise CommandError(text, hint="run the command there, or `raykube start`", code=EXISTS)
+
+
+def _failure(error: ActorError) -> CommandError:
+    """A refusal says what to do by itself, and Ray's head is not lost."""
+    return CommandError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
+
+
+def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:
+    """Decide from local files alone. `is_directed`: the user has given --ray-address."""
+    if copies.is_primary(folder):
+        if is_directed and copies.offer(folder) is None:
+            return False  # The local cluster of this name has a private Ray head.
+        may_have_moved = Path(folder, copies.PLAN).exists() and len(host_records.recall(folder)) > 1
+        return not may_have_moved or control.is_served(folder)
+    if need is Need.COPY and copies.is_maintained(folder):
+        return True
+    return not (is_directed or copies.has_replica(folder) or Path(folder, HOME).exists())
+
+
+def _works_without_ray(folder: str, need: Need) -> bool:
+    if need is Need.START or copies.offer(folder) is None:
+        return False  # A start needs the newest copy, which another host may have.
+    return copies.is_primary(folder) or need is not Need.SUPERVISOR
+
+
+def _search(name: str, ray_address: str, need: Need) -> _Target:
+    return timeouts.within(FIND_S, "the search in Ray", lambda: _find(name, ray_address, need))
+
+
+def _find(name: str, ray_address: str, need: Need) -> _Target:
+    """Stay connected to Ray if the target is another host. Raises ActorError, CommandError."""
+    from actors.hosts import ray as ray_host
+
+    folder = str(clusters.folder(name))
+    _connect(name, ray_address)
+    try:
+        live = ray_host.machines()
+        own = ray_host.own_machine(live)
+        host, there = _supervisor(name, need) or (_holder(name, live, own, need), folder)
+    except BaseException:
+        ray_host.disconnect()
+        raise
+    if host == own and there == folder:
+        ray_host.disconnect()
+        return _Target(host, there, True)
+    if there == folder and copies.is_primary(folder):
+        copies.demote(folder, *ray_host.ask(host, f"{__name__}:newest_term", folder))
+    return _Target(host, there, False)
+
+
+def newest_term(folder: str) -> tuple[Term, str]:
+    return replica.read_term(copies.best(folder))
+
+
+def _connect(name: str, ray_address: str) -> None:
+    """Try the Ray cluster that was recorded, then the one that runs on this host."""
+    from actors.hosts import ray as ray_host
+
+    recorded = Path(copies.best(str(clusters.folder(name))), "ray-address")
+    if not ray_address and recorded.exists() and (known := recorded.read_text("utf-8")) != "auto":
+        with contextlib.suppress(HostUnavailable):
+            return ray_host.connect(known, name)
+    return ray_host.connect(ray_address or "auto", name)
+
+
+def _supervisor(name: str, need: Need) -> tuple[Machine, str] | None:
+    from actors.hosts import ray as ray_host
+
+    try:
+        return ray_host.supervisor_place(name, SUPERVISOR_S)
+    except HostUnavailable as error:
+        if need in (Need.COPY, Need.END):
+            return None
+        hint = "if its host is lost, a standby takes over within about two minutes: try again then"
+        raise CommandError(str(error), hint=hint) from error
+
+
+def _holder(name: str, live: list[Machine], own: Machine, need: Need) -> Machine:
+    """Return the host with the newest copy of a cluster whose supervisor does not respond."""
+    folder = str(clusters.folder(name))
+    hosts = supervisors.hosts_of(folder, live)
+    found = supervisors.newest_copy(folder, hosts, own, complete=need is Need.START)
+    if found is None:
+        text = f"no cluster named {name} runs in this Ray cluster, and no live host has its files"
+        hint = "start Ray on its hosts, or restore a backup: `raykube up --restore FILE`"
+        raise CommandError(text, hint=hint, code=NO_CLUSTER)
+    host, _, is_primary = found
+    if need is Need.SUPERVISOR and not is_primary:
+        hint = "`raykube status` shows whether it is stopped; `raykube start` starts it"
+        raise CommandError(f"cluster {name} has no supervisor", hint=hint)
+    return host
+
+
+def _promote(folder: str) -> None:
+    copy = copies.read(folder)
+    known = [each.machine for each in host_records.recall(copies.best(folder))]
+    own = next((host for host in known if ports.is_this_host(host.pin)), Machine.pinned(""))
+    copies.promote(folder, copy, own.pin, own.address)

@@ -1,0 +1,130 @@
+"""Implementation of `raykube hosts`. Each user has one set of emulated hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import sys
+import time
+from pathlib import Path
+
+import click
+
+from cluster.cli.directory import clusters
+from cluster.cli.errors import EXISTS, CommandError
+from cluster.cli.tables import lines
+from cluster.harness.hosts import Hosts, address, quick
+
+FILE = ".hosts.json"
+PROGRAMS = ("ip", "nsenter", "unshare")
+NOT_SHARED = ("RAYKUBE_HOME", "RAYKUBE_NAME", "KUBECONFIG")
+"""Environment variables that emulated hosts do not inherit, since each has its own home
+directory.
+"""
+
+
+def create(count: int) -> None:
+    """Create `count` emulated hosts. Raises CommandError."""
+    if _file().exists():
+        raise CommandError("hosts already exist", hint="`raykube hosts delete`", code=EXISTS)
+    if os.geteuid() != 0:
+        raise CommandError("only root can make network namespaces", hint="use sudo")
+    if missing := [name for name in PROGRAMS if not shutil.which(name)]:
+        hint = "they are in the packages iproute2 and util-linux"
+        raise CommandError(f"not installed: {', '.join(missing)}", hint=hint)
+    made = quick(count, keep_head=True)
+    try:
+        made.create()
+    except RuntimeError as error:
+        raise CommandError(str(error)) from None
+    _keep(made)
+    show()
+
+
+def _file() -> Path:
+    return clusters.home() / FILE
+
+
+def _keep(hosts: Hosts) -> None:
+    _file().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    _file().write_text(json.dumps(hosts.state), encoding="utf-8")
+
+
+def _load(number: int = 1) -> Hosts:
+    try:
+        found = Hosts.of(json.loads(_file().read_text(encoding="utf-8")))
+    except FileNotFoundError:
+        raise CommandError("there are no hosts", hint="`raykube hosts create 3`") from None
+    if not found.exist:
+        _forget(found)
+        text = "the emulated hosts were lost in a reboot"
+        raise CommandError(text, hint="`raykube hosts create 3`")
+    if number not in found.numbers:
+        raise CommandError(f"there is no host {number}", hint="`raykube hosts list`")
+    return found
+
+
+def _running(number: int) -> Hosts:
+    found = _load(number)
+    if not found.is_on(number):
+        raise CommandError(f"host {number} is off", hint=f"`raykube hosts on {number}`")
+    return found
+
+
+def show() -> None:
+    found = _load()
+    rows = ((str(n), address(n), "on" if found.is_on(n) else "off") for n in found.numbers)
+    click.echo(lines([("HOST", "ADDRESS", "STATE"), *rows]))
+
+
+def run(number: int, command: tuple[str, ...]) -> None:
+    """Exec the command on a host, so that it receives the terminal and signals directly."""
+    hosts = _running(number)
+    own = str(Path(hosts.disk, "home"))
+    words = [*hosts.inside(number), "sh", "-c", 'mkdir -p "$HOME"; exec "$@"', "sh", *command]
+    environment = {k: v for k, v in hosts.environment.items() if k not in NOT_SHARED} | {
+        "HOME": own, "RAY_ADDRESS": hosts.ray_address,
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+    }  # fmt: skip
+    os.execvpe(words[0], words, environment)
+
+
+def off(number: int) -> None:
+    hosts = _running(number)
+    hosts.power_off(number)
+    _keep(hosts)
+
+
+def on(number: int) -> None:
+    """Power on a host. Raises CommandError if it is already on or Ray fails to start."""
+    hosts = _load(number)
+    if hosts.is_on(number):
+        raise CommandError(f"host {number} is on already")
+    try:
+        hosts.power_on(number)
+    except RuntimeError as error:
+        raise CommandError(str(error)) from None
+    finally:
+        _keep(hosts)
+
+
+def unplug(number: int, for_s: float) -> None:
+    hosts = _running(number)
+    hosts.link(number, "down")
+    try:
+        time.sleep(for_s)
+    finally:
+        hosts.link(number, "up")
+
+
+def delete() -> None:
+    _forget(_load())
+
+
+def _forget(hosts: Hosts) -> None:
+    hosts.remove()
+    _file().unlink()
+    with contextlib.suppress(OSError):  # It contains clusters.
+        clusters.home().rmdir()

@@ -1,0 +1,88 @@
+"""`raykube replace-machine`: moves a lost host's components to the remaining hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from actors import added, control, discovery, files
+from actors.component import ActorSpec
+from actors.supervision import Phase
+from cluster.cli.directory import client_files, clusters, host_records
+from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import start, startup
+from cluster.cli.lifecycle.startup import Deadline
+from cluster.cli.progress import Progress
+from cluster.cli.store import store_relocation, store_replace
+from cluster.compose import ClusterSpec, per_host
+
+REPLACED_S = 60.0
+"""Timeout for replacing an actor, including the time that the running actor needs to stop."""
+SERVER, NODE, STORE = "api-server", "node", "store"
+
+
+def run(name: str, machine: str, wait: float) -> None:
+    """Move a lost host's components, except nodes, which are tied to it. Raises CommandError."""
+    cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
+    lost = Lost.of(cluster, machine)
+    if not lost.names:
+        hint = "`raykube status` lists unavailable hosts and their components"
+        raise CommandError(f"no part of cluster {name} was on {machine}, or it is back", hint=hint)
+    for member in lost.members:
+        store_replace.replace_member(name, member, wait)
+    if lost.others:
+        with files.locked(cluster.folder), progress.step("Choosing hosts for the other components"):
+            # Reload the spec, which now has the members' new hosts.
+            _move(clusters.load(name), lost)
+        start.refresh_kubeconfig(cluster)  # It may need to point to another API server.
+    startup.wait_ready(cluster, deadline, progress)
+
+
+@dataclass(frozen=True)
+class Lost:
+    """The components of a lost host.
+
+    `members` are store members and `others` are stateless components. `servers_left` is whether an
+    API server runs on another host.
+    """
+
+    members: Sequence[str]
+    others: Sequence[str]
+    servers_left: bool
+
+    @classmethod
+    def of(cls, cluster: ClusterSpec, machine: str) -> Lost:
+        picture = discovery.read(cluster.folder)
+        there = {
+            name: entry["kind"]
+            for name, entry in picture.items()
+            if entry["phase"] == Phase.AWAY and entry["host"].partition("=")[2] == machine
+        }
+        return cls(
+            [name for name, kind in there.items() if kind == STORE],
+            [name for name, kind in there.items() if kind not in (STORE, NODE, *per_host.KINDS)],
+            any(e["kind"] == SERVER and e["phase"] != Phase.AWAY for e in picture.values()),
+        )
+
+    @property
+    def names(self) -> list[str]:
+        return [*self.members, *self.others]
+
+    def changed(self, actors: Sequence[ActorSpec]) -> Iterator[ActorSpec]:
+        """Yield the actors to restart, API servers first.
+
+        If the only API server was lost, all of its clients restart to get its new address.
+        """
+        for actor in sorted(actors, key=lambda actor: actor.kind != SERVER):
+            if actor.name in self.others or not (self.servers_left or actor.kind == STORE):
+                yield actor
+
+
+def _move(cluster: ClusterSpec, lost: Lost) -> None:
+    with store_relocation.joined(cluster) as live:
+        used = host_records.return_to(host_records.recall(cluster.folder), live)
+        plan = store_relocation.planned(cluster, used, live)
+        client_files.save(cluster, plan)
+        for actor in lost.changed(plan.actors):
+            request = {"verb": "replace", "actor": added.to_dict(actor), "settings": {}}
+            control.call(cluster.folder, request, timeout_s=REPLACED_S)

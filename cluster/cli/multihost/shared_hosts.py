@@ -1,0 +1,85 @@
+"""Allocates distinct networks and ports to clusters that share the hosts of a Ray cluster."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from actors.placement import Machine
+from cluster.cli.directory import clusters
+from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import host_cleanup
+from cluster.compose import HOME, ClusterSpec, layout, usual_ports
+from cluster.netfilter import machine_routes
+
+
+def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterSpec:
+    """Prepare the hosts for a new cluster, removing the remains of an older one of the same
+    name.
+
+    Raises CommandError if the hosts have no free network.
+    """
+    from actors.hosts import ray as ray_host
+
+    if cluster.each_machine:
+        cluster = replace(cluster, nodes=len(used))
+    others = [machine for machine in used if machine != own]
+    ray_host.ask_each(others, f"{host_cleanup.__name__}:remove_cluster", cluster.folder)
+    if len(used) == 1:
+        return cluster
+    below_10 = cluster.pod_networks and not cluster.cluster_cidr
+    taken = ray_host.ask_each(used, f"{__name__}:networks", cluster.folder, below_10)
+    network = free_network(cluster.network, {each for there in taken for each in there})
+    return replace(cluster, network=network)
+
+
+def free_network(own: int, taken: set[int]) -> int:
+    """Return a free network, preferring `own`. Raises CommandError."""
+    for network in (own, *clusters.NETWORKS):
+        if network not in taken:
+            return network
+    hint = clusters.FREE_A_NETWORK
+    raise CommandError("no free network for one more cluster on these machines", hint=hint)
+
+
+def networks(folder: str, below_10: bool) -> list[int]:
+    """Return the networks of this host's other clusters, running or stopped.
+
+    With `below_10`, also include the networks in 10.0.0.0/8 that have a route.
+    """
+    siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
+    notes = [each / name for each in siblings for name in ("cluster.json", HOME)]
+    noted = [json.loads(note.read_text())["network"] for note in notes if note.exists()]
+    return noted + _routed(route.to for route in machine_routes.table()) * below_10
+
+
+def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:
+    found = [each for each in ranges if each.prefixlen]
+    return [
+        network
+        for network in clusters.NETWORKS
+        if any(ipaddress.ip_network(f"10.{network}.0.0/15").overlaps(each) for each in found)
+    ]
+
+
+def with_ports(cluster: ClusterSpec, used: Sequence[Machine], *, is_new: bool) -> ClusterSpec:
+    """Assign a free port to each instance that has none yet. Raises HostUnavailable."""
+    usual = {
+        address: {place: port for place, port in ports.items() if place not in cluster.ports}
+        for address, ports in usual_ports(layout(cluster, used)).items()
+    }
+    asked = [(each, usual[each.address]) for each in used if usual.get(each.address)]
+    if not is_new and not cluster.ports:  # The cluster predates port allocation.
+        return replace(
+            cluster, ports={place: p for _, ports in asked for place, p in ports.items()}
+        )
+    from actors.hosts import ray as ray_host
+
+    calls = [(each, (cluster.folder, each.address, ports)) for each, ports in asked]
+    chosen = ray_host.ask_apart("actors.ports:reserve", calls)
+    return replace(
+        cluster, ports=cluster.ports | {p: n for ports in chosen for p, n in ports.items()}
+    )

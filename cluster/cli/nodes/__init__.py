@@ -1,0 +1,1 @@
+"""`raykube nodes`: adds, changes and removes real and simulated nodes."""

@@ -1,0 +1,1 @@
+"""`raykube test operator` and `raykube envtest`: commands for testing operators."""

@@ -1,0 +1,148 @@
+"""`raykube store snapshot` and `restore`, and `raykube up --restore`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import click
+
+from actors.placement import Machine
+from actors.seams import system_seams
+from cluster import compose
+from cluster.cli.directory import clusters
+from cluster.cli.errors import EXISTS, USAGE, CommandError
+from cluster.compose import backups
+from cluster.compose.readdressing import RangeTooSmall, Readdressing
+from raftstore.backup.records import InvalidBackup
+from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
+from raftstore.errors import StoreError
+
+CHUNK_BYTES = 16 << 20
+"""The most data that one Ray call sends to a member's host."""
+
+
+def snapshot(name: str, file: str) -> None:
+    """Raises CommandError."""
+    try:
+        with _reported(file):
+            backup = asyncio.run(backups.take(clusters.load_copy(name).folder, file))
+    except StoreError as error:
+        hint = f"see `raykube store status --name {name}`"
+        raise CommandError(f"failed to save {file}: {error}", hint=hint) from error
+    saved = backup.saved
+    click.echo(f"{file}: revision {saved.revision}, {saved.records} records, verified")
+    if backup.keys_file:
+        click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
+    if not backup.has_quorum:
+        text = f"the store has no quorum: the backup of {backup.member} may lack the last writes"
+        click.echo(f"warning: {text}", err=True)
+
+
+def keys_of(file: str) -> str:
+    """Return the path of the file with the keys of a backup's Secrets."""
+    return f"{file}{backups.KEYS}"
+
+
+def restore_folders(
+    file: str, to: str, member: Sequence[str], bump_revision: int, skip_hash_check: bool
+) -> None:
+    """Raises CommandError."""
+    peers = dict(map(_member, member))
+    folders = {name: f"{to}/{name}" for name in peers}
+    restored = _restore(file, folders, peers, bump_revision, checked=not skip_hash_check)
+    click.echo(f"{', '.join(folders.values())}: {_summary(restored)}")
+
+
+def restore_cluster(
+    cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str
+) -> None:
+    """Fill the members' directories on their hosts. Raises CommandError, HostUnavailable."""
+    members = plan.layout.members
+    peers = {m.name: compose.store_address(members, m, compose.PEER_PORT) for m in members}
+    edit = Readdressing(cluster, plan.layout, plan.authority.certificate)
+    with tempfile.TemporaryDirectory(dir=cluster.folder) as staging:
+        _restore(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)
+        for member in members:
+            source, target = Path(staging, member.name), cluster.path("store", member.name)
+            if member.machine == own:
+                source.rename(target)
+            else:
+                _send(source, member.machine, target)
+                shutil.rmtree(source)
+    _sync(cluster.path("store"))
+
+
+def _send(source: Path, host: Machine, target: str) -> None:
+    from actors.hosts import ray as ray_host
+
+    for path in source.iterdir():
+        with path.open("rb") as file:
+            while chunk := file.read(CHUNK_BYTES):
+                place = target, path.name, file.tell() - len(chunk)
+                ray_host.ask(host, f"{__name__}:receive", *place, chunk)
+
+
+def receive(directory: str, name: str, offset: int, chunk: bytes) -> None:
+    """Append a chunk durably to a file of a member. Raises OSError if the file was there before."""
+    for each in (os.path.dirname(directory), directory):
+        os.makedirs(each, mode=0o700, exist_ok=True)
+    flags = os.O_APPEND if offset else os.O_CREAT | os.O_EXCL
+    with os.fdopen(os.open(f"{directory}/{name}", os.O_WRONLY | flags, 0o600), "wb") as file:
+        file.write(chunk)
+        file.flush()
+        os.fsync(file.fileno())
+    _sync(directory, os.path.dirname(directory))
+
+
+def _sync(*directories: str) -> None:
+    for directory in directories:
+        system_seams().disk.sync_folder(directory)
+
+
+def _restore(
+    file: str,
+    folders: Mapping[str, str],
+    peers: Mapping[str, str],
+    bump_revision: int = 0,
+    *,
+    checked: bool = True,
+    edit: Edit | None = None,
+) -> Restored:
+    disk = system_seams().disk
+    with _reported(file):
+        return restore(
+            disk, file, folders, peers, checked=checked, bump_revision=bump_revision, edit=edit
+        )
+
+
+def _summary(restored: Restored) -> str:
+    return f"revision {restored.revision}, compacted up to {restored.compacted_revision}"
+
+
+def _member(text: str) -> tuple[str, str]:
+    name, _, address = text.partition("=")
+    host, _, port = address.rpartition(":")
+    if not (name and host and port.isdecimal()) or "/" in name:
+        raise CommandError(
+            f"{text!r} is not a valid member", hint="give NAME=HOST:PORT", code=USAGE
+        )
+    return name, address
+
+
+@contextmanager
+def _reported(file: str) -> Iterator[None]:
+    try:
+        yield
+    except InvalidBackup as error:
+        raise CommandError(f"{file} is no backup that can be used: {error}") from error
+    except RangeTooSmall as error:
+        hint = "give a larger --service-cluster-ip-range"
+        raise CommandError(str(error), hint=hint, code=USAGE) from error
+    except FolderInUse as error:
+        raise CommandError(str(error), hint="restore into a new directory", code=EXISTS) from error

@@ -1,0 +1,88 @@
+"""Moves a store member from a lost host to another host."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from actors import discovery
+from actors.component import ActorSpec
+from actors.errors import ActorError
+from actors.placement import Machine
+from actors.supervision import Phase
+from cluster import compose
+from cluster.cli.directory import client_files, clusters, host_records, key_files
+from cluster.cli.errors import CommandError
+from cluster.cli.lifecycle import startup, supervisors
+from cluster.cli.multihost import shared_hosts
+from cluster.compose import ClusterSpec
+
+
+def is_away(cluster: ClusterSpec, member: str) -> bool:
+    """Return whether the member's host has left the Ray cluster."""
+    return bool(discovery.read(cluster.folder).get(member, {}).get("phase") == Phase.AWAY)
+
+
+def move(cluster: ClusterSpec, member: str) -> ActorSpec:
+    """Record a new host for the member in the cluster directory, and return its actor spec.
+
+    Raises CommandError.
+    """
+    with joined(cluster) as live:
+        return _move(cluster, member, live)
+
+
+def move_per_host_actors(cluster: ClusterSpec) -> None:
+    """Run standbys and scheduled backups where the members are now. Raises CommandError."""
+    if not cluster.moved:
+        return
+    used = [each.machine for each in host_records.recall(cluster.folder) if not each.came_later]
+    try:
+        supervisors.follow_members(cluster, compose.layout(cluster, used))
+    except ActorError as error:
+        raise CommandError(f"failed to move the standbys: {error}", hint="try again") from error
+
+
+@contextlib.contextmanager
+def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
+    """Connect to the cluster's Ray and yield the live hosts. Errors become CommandError."""
+    from actors.hosts import ray as ray_host
+
+    try:
+        ray_host.connect(startup.ray_address_of(cluster), cluster.name)
+        try:
+            yield ray_host.machines()
+        finally:
+            ray_host.disconnect()
+    except ActorError as error:
+        raise CommandError(str(error), hint="see `raykube status`") from error
+
+
+def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSpec:
+    known = host_records.recall(cluster.folder)
+    used = host_records.return_to(known, live)
+    standing = [each for each in compose.layout(cluster, used).members if each.name != member]
+    target = choose([each.machine for each in standing], live)
+    cluster = replace(cluster, moved=cluster.moved | {member: target.pin})
+    plan = planned(cluster, used, live, target)
+    client_files.save_members(cluster, plan)
+    return next(actor for actor in plan.actors if actor.name == member)
+
+
+def planned(
+    cluster: ClusterSpec, used: Sequence[Machine], live: Sequence[Machine], *later: Machine
+) -> compose.Plan:
+    """Plan the cluster and save the placement. `later` are hosts in addition to `used`."""
+    from actors.hosts import ray as ray_host
+
+    cluster = clusters.save(shared_hosts.with_ports(cluster, [*used, *later], is_new=False))
+    plan = compose.plan(cluster, used, key_files.read(cluster, live))
+    host_records.remember(cluster.folder, plan, used, ray_host.own_machine(live))
+    return plan
+
+
+def choose(taken: Sequence[Machine], live: Sequence[Machine]) -> Machine:
+    """Return the live host with the fewest members."""
+    pins = [machine.pin for machine in taken]
+    return min(live, key=lambda each: (pins.count(each.pin), each.address))

@@ -1,0 +1,263 @@
+"""`raykube store replace-member`: rebuilds a member whose data directory is damaged or lost.
+
+The member is removed and added again as a learner at the same address. The supervisor restarts it
+with the new identity, so it renames its old directory and copies the state from its peers. Once it
+has caught up, it is promoted to a voter. Each step is idempotent, so the command can be interrupted
+and repeated. The store rejects any change that would lose its quorum.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import click
+
+from actors import added, control, discovery, files
+from actors.errors import ActorError
+from cluster import compose
+from cluster.cli.directory import clusters
+from cluster.cli.errors import NOT_READY, CommandError
+from cluster.cli.progress import Progress
+from cluster.cli.store import store_client, store_relocation
+from cluster.compose import store_access
+from cluster.compose.store_access import Place
+from raftstore.client import StoreClient
+from raftstore.errors import (
+    LearnerNotReady,
+    MemberNotFound,
+    MemberNotLearner,
+    NotEnoughStarted,
+    StoreError,
+    TooManyLearners,
+    Unavailable,
+    UnhealthyCluster,
+)
+from raftstore.types import Member, Members, MemberStatus
+
+SILENT_S = 10.0
+"""How long a member may be unresponsive before it counts as broken. It may still be starting."""
+POLL_S = 0.1
+Configure = Callable[[dict[str, Any]], None]
+
+
+def replace_member(name: str, member: str, wait: float, if_foreign: bool = False) -> None:
+    """Raises CommandError."""
+    cluster = clusters.load(name)
+    places = store_access.places(cluster.folder)
+    if member not in places:
+        known = ", ".join(places)
+        raise CommandError(f"the store has no member named {member}", hint=f"there are: {known}")
+    if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member])):
+        click.echo(f"{member} belongs to the store: there is nothing to replace")
+        return
+    progress = Progress()
+    moved = None
+    if store_relocation.is_away(cluster, member):
+        store_client.run(cluster, _check_majority)
+        with progress.step(f"Choosing another host for {member}"):
+            moved = store_relocation.move(cluster, member)
+        places = store_access.places(cluster.folder)
+        progress.say(f"   its address is now {places[member].peer}")
+
+    def configure(settings: dict[str, Any]) -> None:
+        request = {"verb": "configure", "name": member, "settings": settings}
+        if moved is not None:
+            actor = {"actor": added.to_dict(moved), "settings": settings}
+            request = {"verb": "replace", **actor}
+        try:
+            control.call(cluster.folder, request)
+        except ActorError as error:
+            hint = "`raykube status` shows whether the supervisor runs"
+            raise CommandError(str(error), hint=hint) from error
+
+    def is_broken() -> bool:
+        return moved is not None or "replace-member" in discovery.read(cluster.folder).get(
+            member, {}
+        ).get("detail", "")
+
+    async def work(client: StoreClient) -> bool:
+        place = places[member]
+        return await Replacement(
+            client, member, place, configure, progress, wait, is_broken=is_broken
+        ).run()
+
+    with files.locked(cluster.folder):  # The supervisor may be replacing it too.
+        replaced = store_client.run(cluster, work)
+        store_relocation.move_per_host_actors(clusters.load(name))
+    if replaced:
+        click.echo(f"{member} is in sync again and votes")
+        for kept in _set_aside(cluster, member):
+            click.echo(f"its old data is kept in {kept} and can be deleted")
+    else:
+        said = discovery.read(cluster.folder).get(member, {}).get("detail", "")
+        click.echo(f"{member} is healthy ({said or 'it answers'}): there is nothing to replace")
+
+
+async def _is_foreign(place: Place, client: StoreClient) -> bool:
+    """Return whether the member responds with an id that a quorum of the store does not know."""
+    known = {member.id for member in (await client.member_list()).members}
+    async with client.member(place.client) as member:
+        return (await member.status()).member_id not in known
+
+
+async def _check_majority(client: StoreClient) -> None:
+    """Raise CommandError if the store has no quorum. Called before a move is recorded."""
+    try:
+        await client.member_list()
+    except Unavailable as error:
+        raise no_majority(error) from error
+
+
+def no_majority(error: Unavailable) -> CommandError:
+    return CommandError(
+        f"the store has no leader ({error}): nothing can be replaced without a majority",
+        hint="start the other members; if most are lost, `raykube up --restore BACKUP`",
+    )
+
+
+def _set_aside(cluster: compose.ClusterSpec, member: str) -> Sequence[Path]:
+    return sorted(Path(cluster.path("store")).glob(f"{member}.replaced-*"))
+
+
+@dataclass
+class Replacement:
+    """The replacement of one member. `configure` makes the supervisor start it with new
+    settings.
+    """
+
+    client: StoreClient
+    name: str
+    place: Place
+    configure: Configure
+    progress: Progress
+    wait_s: float
+    silent_s: float = SILENT_S
+    is_broken: Callable[[], bool] = lambda: False
+    """Whether the member itself reports that it must be replaced."""
+
+    async def run(self) -> bool:
+        """Replace the member and return whether that was needed. Raises CommandError,
+        StoreError.
+        """
+        found = await self._found()
+        if found is not None and await self._is_healthy(found):
+            if not found.learner:
+                return False
+        else:
+            found = await self._begin_again(found)
+        with self.progress.step(f"Waiting until {self.name} is in sync"):
+            await self._promote(found)
+        return True
+
+    async def _found(self) -> Member | None:
+        """Find the member in the store's member list.
+
+        Match by address first, since a member that has not started has no name, and then by name,
+        since its address may have changed.
+        """
+        members = (await self._members()).members
+        known = [m for m in members if self.place.peer in m.peer_addresses]
+        return next(iter(known + [m for m in members if m.name == self.name]), None)
+
+    async def _members(self) -> Members:
+        try:
+            return await self.client.member_list()
+        except Unavailable as error:
+            raise no_majority(error) from error
+
+    async def _begin_again(self, found: Member | None) -> Member:
+        if found is not None and found.name:
+            with self.progress.step(f"Removing {self.name} ({found.id:x})"):
+                await self._remove(found)
+            found = None
+        if found is None:
+            with self.progress.step(f"Adding {self.name} again as a learner"):
+                found = await self._add()
+        with self.progress.step(f"Starting {self.name} with an empty directory"):
+            cluster = f"{(await self._members()).cluster_id:x}"
+            self.configure({"identity": {"cluster": cluster, "member": f"{found.id:x}"}})
+        return found
+
+    async def _remove(self, found: Member) -> None:
+        try:
+            await self.client.member_remove(found.id)
+        except MemberNotFound:
+            return
+        except (UnhealthyCluster, NotEnoughStarted) as error:
+            raise CommandError(
+                f"{self.name} cannot be removed: that would cost the store its majority ({error})",
+                hint="start the other members first, then try again",
+            ) from error
+
+    async def _add(self) -> Member:
+        deadline_s = time.monotonic() + self.silent_s
+        while True:
+            try:
+                added = await self.client.member_add([self.place.peer], learner=True)
+            except TooManyLearners as error:
+                hint = "`raykube store members` shows it: finish its replacement first"
+                raise CommandError("another member is a learner", hint=hint) from error
+            except UnhealthyCluster as error:
+                if time.monotonic() > deadline_s:
+                    hint = "start the others, then repeat the command to resume"
+                    raise CommandError(f"nothing can be added now: {error}", hint=hint) from error
+                await self._pause()
+            else:
+                return added.member
+
+    async def _is_healthy(self, found: Member) -> bool:
+        """Return whether the member responds in time with the identity that the store has for
+        it.
+        """
+        if not found.name:
+            return False
+        with self.progress.step(f"Checking the health of {self.name}"):
+            deadline_s = time.monotonic() + self.silent_s
+            while not self._answers(await self._status(), found):
+                if self.is_broken() or time.monotonic() > deadline_s:
+                    return False
+                await self._pause()
+        return True
+
+    async def _status(self) -> MemberStatus | None:
+        async with self.client.member(self.place.client) as member:
+            try:
+                return await member.status()
+            except StoreError:
+                return None
+
+    @staticmethod
+    def _answers(status: MemberStatus | None, found: Member) -> bool:
+        return status is not None and status.healthy and status.member_id == found.id
+
+    async def _promote(self, found: Member) -> None:
+        """Promote the learner to a voter once it responds and has caught up."""
+        deadline_s = time.monotonic() + self.wait_s
+        refusal: StoreError | None = None
+        while time.monotonic() < deadline_s:
+            status = await self._status()
+            if self._answers(status, found):
+                self.progress.detail(f"at entry {status.applied_index}" if status else "")
+                try:
+                    await self.client.member_promote(found.id)
+                except MemberNotLearner:
+                    return
+                except (LearnerNotReady, UnhealthyCluster, NotEnoughStarted) as error:
+                    refusal = error
+                else:
+                    return
+            await self._pause()
+        raise CommandError(
+            f"{self.name} is not in sync after {self.wait_s:.0f} s ({refusal or 'no response'})",
+            hint=f"see `raykube logs {self.name}`; repeat the command to resume",
+            code=NOT_READY,
+        )
+
+    async def _pause(self) -> None:
+        await asyncio.sleep(POLL_S)

@@ -1,0 +1,87 @@
+"""One pod's reservation in Ray: when it is made, and what the pod's events and environment say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation.reservations import HostFull, NotReserved
+from cluster.kubelet.node import Node
+from cluster.kubelet.pods import admission
+from cluster.kubelet.pods.admission import Refusal
+from cluster.kubelet.runtimes.base import ContainerSpec
+from cluster.machinery.meta import Object
+
+RETRY_S = 1.0
+_MOVE_AFTER_S = 30.0
+"""How long a pod waits on a full host before its controller gets to replace it."""
+_VISIBLE = "CUDA_VISIBLE_DEVICES"
+_ALL_GPUS = "nvidia.com/gpu=all"
+"""CUDA numbers the devices that it finds, so Ray's IDs are right only if it finds all of them."""
+
+
+class PodReservation:
+    """Does nothing on a node that does not share resources with Ray."""
+
+    def __init__(
+        self,
+        node: Node,
+        uid: str,
+        warn: Callable[[str, str], None],
+        end: Callable[[str, str, float], None],
+    ) -> None:
+        self._node, self._uid, self._warn, self._end = node, uid, warn, end
+        self._problem = ""
+        self._waiting_since_s = 0.0
+        self.defers_resize = False
+
+    async def before_start(self, pod: Object) -> str:
+        """Reserve the pod's requests. Return why its containers must wait, or ""."""
+        error = await self._reserve(pod)
+        problem = f"Failed to reserve resources in Ray: {error}" if error else ""
+        now_s = self._node.seams.clock.now()
+        if problem and problem != self._problem:
+            self._warn("FailedReservation", problem)
+        if not self._problem:
+            self._waiting_since_s = now_s
+        self._problem = problem
+        is_stuck = isinstance(error, HostFull) and now_s - self._waiting_since_s > _MOVE_AFTER_S
+        if is_stuck and ray_resources.is_replaced_elsewhere(pod):
+            self._end("OutOfRayResources", problem, 0.0)
+        return problem
+
+    async def resize_refusal(self, pod: Object) -> Refusal | None:
+        """Reserve what a resize adds, if the node itself has room for it."""
+        error = None if self._node.refusal(pod) else await self._reserve(pod)
+        self.defers_resize = error is not None
+        return ("Deferred", f"Failed to reserve resources in Ray: {error}") if error else None
+
+    async def _reserve(self, pod: Object) -> NotReserved | None:
+        try:
+            if self._node.reservations is not None:
+                await self._node.reservations.reserve(self._uid, admission.requests(pod))
+        except NotReserved as error:
+            return error
+        return None
+
+    def shrink(self, requests: ray_resources.Amounts) -> None:
+        if self._node.reservations is not None:
+            self._node.reservations.shrink(self._uid, requests)
+
+    def release(self) -> None:
+        if self._node.reservations is not None:
+            self._node.reservations.release(self._uid)
+
+
+def with_gpus(node: Node, pod: Object, spec: ContainerSpec) -> ContainerSpec:
+    """Give a container its GPUs, and hide Ray's GPUs from a container that has no devices."""
+    if node.reservations is None or ray_resources.GPU not in node.reservations.capacity:
+        return spec
+    gpus = ray_resources.gpus_of_container(pod, spec.name, node.reservations.gpus(spec.pod_uid))
+    if not gpus:
+        has_devices = spec.pod_uid in node.devices.uids()
+        return spec if has_devices else replace(spec, env={_VISIBLE: "", **spec.env})
+    driver = [_ALL_GPUS] if node.devices.has_cdi_device(_ALL_GPUS) else []
+    env = {**spec.env, _VISIBLE: ",".join(gpus)}
+    return replace(spec, env=env, cdi_devices=[*spec.cdi_devices, *driver])

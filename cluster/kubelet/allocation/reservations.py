@@ -1,0 +1,298 @@
+"""Keeps the requests of a node's pods reserved in Ray. See docs/ray-resources.md.
+
+A claim is what one pod may use; claims are saved before a container starts. Ray holds groups. CPU,
+memory and custom resources are pooled: the groups together cover the sum of the claims. Each GPU is
+a group of its own, because a pod needs the same device for as long as it runs.
+
+Releasing or shrinking a claim never waits for Ray. A background loop returns the surplus.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+import os
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Protocol
+
+from actors.errors import HostUnavailable
+from actors.seams import Clock
+from actors.tasks import Tasks
+from cluster.kubelet.allocation import ray_resources
+from cluster.kubelet.allocation.ray_resources import GPU, Amounts, excess, together
+from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes.helpers.bundle import write_json
+
+log = logging.getLogger(__name__)
+
+_FILE = "ray-reservations.json"
+_SAMPLE_S = 2.0
+"""How often to read what Ray's tasks hold."""
+_FRESH_S = 0.2
+"""A sample of this age is recent enough to refuse a pod."""
+_AUDIT_S = 300.0
+"""How often to list the groups in Ray, in case a user has removed one."""
+
+
+class RayHost(Protocol):
+    """See `actors.hosts.ray_reservations.HostReservations`."""
+
+    async def total(self) -> Mapping[str, float]: ...
+    async def available(self) -> Mapping[str, float] | None: ...
+    async def groups(self) -> Mapping[str, Mapping[str, float]]: ...
+    async def reserve(self, bundle: Mapping[str, float]) -> str | None: ...
+    async def release(self, group: str) -> None: ...
+    async def gpu_of(self, group: str) -> str: ...
+
+
+class NotReserved(Exception):
+    """Ray has not granted the resources; the message says why. A later attempt may succeed."""
+
+
+class HostFull(NotReserved):
+    def __init__(self, names: Collection[str]) -> None:
+        held = "Ray's tasks and actors, or other nodes' pods, hold too much"
+        super().__init__(f"Insufficient {', '.join(sorted(names))}: {held} on this host")
+
+
+@dataclass(frozen=True)
+class Claim:
+    amounts: Amounts
+    """Without GPUs."""
+    gpus: Mapping[str, str]
+    """The group that holds each GPU, by device ID."""
+
+
+_NOTHING = Claim({}, {})
+
+
+def _saved_claims(data_dir: str) -> dict[str, Claim]:
+    """Read the claims. The file is written without fsync, which would delay every pod start: only
+    a crash of the host can damage it, and no pod survives that."""
+    try:
+        saved = records.read_json(data_dir, _FILE) or {}
+    except ValueError as error:
+        log.warning("ignoring the damaged file %s in %s: %s", _FILE, data_dir, error)
+        return {}
+    return {uid: Claim(**claim) for uid, claim in saved.items()}
+
+
+class Reservations:
+    """`gpu_lost(uid, device)` is called when Ray has given a pod's GPU to another owner."""
+
+    def __init__(
+        self, ray: RayHost, clock: Clock, data_dir: str, gpu_lost: Callable[[str, str], None]
+    ) -> None:
+        self._ray, self._clock, self._gpu_lost = ray, clock, gpu_lost
+        self._path = os.path.join(data_dir, _FILE)
+        self._claims = _saved_claims(data_dir)
+        self._groups: dict[str, Amounts] = {}
+        self.capacity: Amounts = {}
+        self.held_by_others: Amounts = {}
+        self._sampled_s = self._audited_s = -math.inf
+        self._lock, self._changed = asyncio.Lock(), asyncio.Event()
+        self._tasks = Tasks(clock)
+
+    async def start(self, is_running: Callable[[str], bool]) -> None:
+        """Adopt the groups of the previous kubelet. Raises HostUnavailable."""
+        total = ray_resources.from_ray(await self._ray.total())
+        self.capacity = {"cpu": 0, "memory": 0} | {name: n for name, n in total.items() if n}
+        async with self._exclusive():
+            if self._deficit() or self._lost_gpus():
+                # The cluster or Ray was restarted. Pods that have stopped must reserve again.
+                self._save({uid: c for uid, c in self._claims.items() if is_running(uid)})
+            await self._sample()
+        self._tasks.keep("ray reservations", self._run)
+
+    async def stop(self) -> None:
+        """The groups stay, as the containers do."""
+        await self._tasks.stop()
+
+    def uids(self) -> set[str]:
+        return set(self._claims)
+
+    def gpus(self, uid: str) -> Sequence[str]:
+        return list(self._claims.get(uid, _NOTHING).gpus)
+
+    async def reserve(self, uid: str, requests: Amounts) -> None:
+        """Raise a pod's claim to its requests. Raises NotReserved and leaves the claim unchanged.
+
+        A claim that covers the requests needs no call to Ray, so containers restart without it.
+        """
+        claim = self._claims.get(uid, _NOTHING)
+        more = excess(ray_resources.reservable(requests), claim.amounts)
+        gpu_count = more.pop(GPU, 0) - len(claim.gpus)
+        if not more and gpu_count <= 0:
+            return
+        try:
+            async with self._exclusive():
+                await self._grow(uid, more, max(0, gpu_count))
+        except HostUnavailable as error:
+            raise NotReserved(str(error)) from error
+        finally:
+            self._changed.set()  # A failed attempt may have left a surplus.
+
+    def shrink(self, uid: str, requests: Amounts) -> None:
+        """Lower a pod's claim to its requests, once the kernel enforces them."""
+        claim = self._claims.get(uid, _NOTHING)
+        if surplus := excess(claim.amounts, requests):
+            smaller = replace(claim, amounts=excess(claim.amounts, surplus))
+            self._save(self._claims | {uid: smaller})
+            self._changed.set()
+
+    def release(self, uid: str) -> None:
+        """Drop a pod's claim, once none of its containers can run."""
+        if self._claims.pop(uid, None) is not None:
+            self._changed.set()
+            try:
+                self._save(self._claims)
+            except OSError as error:  # A full disk must not keep pods from being deleted.
+                log.warning("failed to save the release of pod %s: %s", uid, error)
+
+    def _save(self, claims: dict[str, Claim]) -> None:
+        write_json(self._path, {uid: asdict(claim) for uid, claim in claims.items()})
+        self._claims = claims
+
+    @contextlib.asynccontextmanager
+    async def _exclusive(self) -> AsyncIterator[None]:
+        """Lock the groups. A failed call has an unknown outcome, so they are listed after one."""
+        async with self._lock:
+            try:
+                if self._clock.now() - self._audited_s > _AUDIT_S:
+                    found = await self._ray.groups()
+                    self._groups = {g: ray_resources.from_ray(b) for g, b in found.items()}
+                    self._audited_s = self._clock.now()
+                yield
+            except HostUnavailable:
+                self._audited_s = -math.inf
+                raise
+
+    async def _grow(self, uid: str, more: Amounts, gpu_count: int) -> None:
+        await self._restore_gpus()
+        await self._release_unused_gpus()
+        missing = excess(together([self._claimed(), more]), self._pooled()) if more else {}
+        await self._check_room({**missing, GPU: gpu_count})
+        if missing and await self._add(missing) is None:
+            raise HostFull(missing)
+        gpus: dict[str, str] = {}
+        for _ in range(gpu_count):
+            if (group := await self._add({GPU: 1})) is None:
+                raise HostFull([GPU])
+            gpus[await self._ray.gpu_of(group)] = group
+        if gpus.keys() & self._lost_gpus().keys():  # Its previous owner is still being stopped.
+            raise HostFull([GPU])
+        old = self._claims.get(uid, _NOTHING)
+        self._save(self._claims | {uid: Claim(together([old.amounts, more]), {**old.gpus, **gpus})})
+
+    async def _check_room(self, amounts: Amounts) -> None:
+        """Raise HostFull without creating a group: Ray reports a full host only by a timeout."""
+        if excess(amounts, self._free()) and self._clock.now() - self._sampled_s > _FRESH_S:
+            await self._sample()
+        if lacking := excess(amounts, self._free()):
+            raise HostFull(lacking)
+
+    async def _add(self, amounts: Amounts) -> str | None:
+        group = await self._ray.reserve(ray_resources.to_ray(amounts))
+        if group is None:
+            await self._sample()
+        else:
+            self._groups[group] = amounts
+        return group
+
+    async def _remove(self, group: str) -> None:
+        await self._ray.release(group)
+        del self._groups[group]
+
+    async def _sample(self) -> None:
+        available = await self._ray.available()
+        if available is not None:
+            ours = together([ray_resources.from_ray(available), *self._groups.values()])
+            self.held_by_others = excess(self.capacity, ours)
+        self._sampled_s = self._clock.now()
+
+    def _free(self) -> Amounts:
+        return excess(self.capacity, together([self.held_by_others, *self._groups.values()]))
+
+    def _pool(self) -> dict[str, Amounts]:
+        return {group: amounts for group, amounts in self._groups.items() if GPU not in amounts}
+
+    def _pooled(self) -> Amounts:
+        return together(self._pool().values())
+
+    def _claimed(self) -> Amounts:
+        return together(claim.amounts for claim in self._claims.values())
+
+    def _deficit(self) -> Amounts:
+        return excess(self._claimed(), self._pooled())
+
+    def _lost_gpus(self) -> dict[str, str]:
+        """Return the pod's UID for each claimed device whose group no longer exists."""
+        return {
+            device: uid
+            for uid, claim in self._claims.items()
+            for device, group in claim.gpus.items()
+            if group not in self._groups
+        }
+
+    async def _run(self) -> None:
+        problem = ""
+        while True:
+            self._changed.clear()
+            try:
+                async with self._exclusive():
+                    await self._reconcile()
+                problem = ""
+            except HostUnavailable as error:
+                if problem != str(error):
+                    log.warning("failed to update reservations in Ray, retrying: %s", error)
+                problem = str(error)
+            timer = self._clock.call_later(_SAMPLE_S, self._changed.set)
+            try:
+                await self._changed.wait()
+            finally:
+                timer.cancel()
+
+    async def _reconcile(self) -> None:
+        """Make the groups match the claims."""
+        if self._clock.now() - self._sampled_s >= _SAMPLE_S / 2:
+            await self._sample()  # Before any change: Ray's report lags behind changes.
+        await self._restore_gpus()
+        await self._release_unused_gpus()
+        while step := ray_resources.next_release(
+            self._pool(), excess(self._pooled(), self._claimed())
+        ):
+            group, still_needed = step
+            # Releasing first would let a queued task take what running pods use.
+            if still_needed and (
+                excess(still_needed, self._free()) or await self._add(still_needed) is None
+            ):
+                break
+            await self._remove(group)
+        deficit = self._deficit()
+        if obtainable := excess(deficit, excess(deficit, self._free())):
+            await self._add(obtainable)
+
+    async def _release_unused_gpus(self) -> None:
+        used = {group for claim in self._claims.values() for group in claim.gpus.values()}
+        for group in sorted(self._groups.keys() - self._pool().keys() - used):
+            await self._remove(group)
+
+    async def _restore_gpus(self) -> None:
+        """Reserve the devices of running pods again after Ray has lost their groups.
+
+        Ray does not take requests for a certain device, so free GPUs are taken until the right ones
+        are among them. The caller releases the others.
+        """
+        if self._lost_gpus():
+            await self._release_unused_gpus()
+        while self._lost_gpus() and (group := await self._add({GPU: 1})):
+            device = await self._ray.gpu_of(group)
+            if uid := self._lost_gpus().get(device):
+                claim = self._claims[uid]
+                self._save(self._claims | {uid: replace(claim, gpus={**claim.gpus, device: group})})
+        if GPU not in self._free():  # Otherwise Ray was only slow, and the next pass tries again.
+            for device, uid in self._lost_gpus().items():
+                self._gpu_lost(uid, device)

@@ -1,0 +1,1 @@
+"""Configures, starts and stops a pod's containers, and reads their logs."""

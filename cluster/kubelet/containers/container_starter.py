@@ -1,0 +1,185 @@
+"""Starts one container: devices, sandbox, volumes, image, environment, and then the runtime."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import replace
+from functools import partial
+
+from cluster.kubelet.allocation import pod_reservation
+from cluster.kubelet.allocation.resizer import Resizer
+from cluster.kubelet.containers import container_config, environment, log_links
+from cluster.kubelet.containers.environment import ConfigError
+from cluster.kubelet.devices.claims import DevicesNotReady
+from cluster.kubelet.images.manager import Request
+from cluster.kubelet.node import Node
+from cluster.kubelet.pods import pod_status, runtime_classes
+from cluster.kubelet.pods.cancellation import Stopping
+from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
+from cluster.kubelet.pods.pod_worker import Start
+from cluster.kubelet.pods.user_ranges import UsersExhausted
+from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox, RuntimeFailure, SandboxFailure
+from cluster.machinery.meta import Object
+
+Tell = Callable[[str, str, str, str], None]
+"""Records a pod event: (type, reason, message, container)."""
+
+
+class NotYet(Exception):
+    """A dependency of the container is not ready. An event has been recorded."""
+
+
+class ContainerStarter:
+    """Starts a pod's containers. It calls `retry(container)` when a failed start may now work."""
+
+    def __init__(
+        self,
+        node: Node,
+        inputs: PodInputs,
+        resizer: Resizer,
+        tell: Tell,
+        retry: Callable[[str], None],
+        stopping: Stopping,
+    ) -> None:
+        self._node, self._inputs, self._resizer = node, inputs, resizer
+        self._tell, self._retry, self._stopping = tell, retry, stopping
+        self._warned = False
+
+    async def start(self, pod: Object, container: Object, action: Start) -> str:
+        """Start a container and return its ID.
+
+        Raises NotYet, ConfigError, ImageNotReady, AddressesExhausted, SandboxFailure,
+        RuntimeFailure or Stopped.
+        """
+        handler = await runtime_classes.handler(self._node.client, pod)
+        async with self._stopping.interrupts():
+            await self._prepare_devices(pod)
+        shared = await self._set_up_sandbox(pod, handler)
+        async with self._stopping.interrupts():
+            if not await self._inputs.set_up_volumes(pod):
+                raise NotYet
+            await self._find_image(pod, container, action.attempt)
+            objects = await self._inputs.fetch(environment.references(container))
+        spec = self._spec(pod, container, action, objects, shared)
+        return await self._run(pod, await self._with_devices(pod, container, spec))
+
+    async def _prepare_devices(self, pod: Object) -> None:
+        try:
+            await self._node.devices.prepare(pod)
+        except DevicesNotReady as error:
+            text = f"Failed to prepare dynamic resources: prepare dynamic resources: {error}"
+            self._tell("Warning", "FailedPrepareDynamicResources", text, "")
+            raise NotYet from error
+
+    async def _with_devices(
+        self, pod: Object, container: Object, spec: ContainerSpec
+    ) -> ContainerSpec:
+        left_out: Sequence[str] = ()
+        try:
+            spec = await self._node.devices.give(pod, container, spec)
+            spec = pod_reservation.with_gpus(self._node, pod, spec)
+            if not self._node.runtime.reads_cdi:
+                spec, left_out = self._node.devices.apply(spec, self._node.runtime.hooks)
+        except DevicesNotReady as error:
+            raise RuntimeFailure("CreateContainerError", str(error)) from error
+        if left_out:
+            text = f"the container has to do without these parts of CDI: {', '.join(left_out)}"
+            self._tell("Warning", "DevicesIncomplete", text, spec.name)
+        return spec
+
+    async def _set_up_sandbox(self, pod: Object, handler: str) -> PodSandbox:
+        node = self._node
+        ips = node.sandboxes.set_up(pod)
+        name = node.sandboxes.hostname(pod)
+        shared = container_config.sandbox(pod, node.data_dir, name, handler, self._group(pod), ips)
+        shared = replace(shared, first_user=self._first_user(pod, handler))
+        if given := await node.runtime.run_pod(shared):
+            ips = node.sandboxes.set_up(pod, given)
+        node.sandboxes.sandbox_runs(pod["metadata"]["uid"])
+        pod["status"] |= pod_status.addresses("pod", ips) | pod_status.addresses("host", node.ips)
+        return shared
+
+    def _first_user(self, pod: Object, handler: str) -> int:
+        """Return the first host UID of the pod's user namespace, or 0 if it has none."""
+        if pod["spec"].get("hostUsers") is not False:
+            return 0
+        if not self._node.runtime.maps_users(handler):
+            text = f'RuntimeClass handler "{handler}" does not support user namespaces'
+            raise SandboxFailure(f"{text} (hostUsers: false) on this node")
+        try:
+            return self._node.sandboxes.first_user(pod["metadata"]["uid"])
+        except UsersExhausted as error:
+            raise SandboxFailure(str(error)) from error
+
+    def _group(self, pod: Object) -> str:
+        """Create the pod's cgroup if needed and return it, or "" if the host offers no cgroups."""
+        groups = self._node.groups
+        try:
+            return groups.set_up(pod) if groups is not None else ""
+        except OSError as error:
+            raise RuntimeFailure("CreateContainerError", f"control group: {error}") from error
+
+    async def _find_image(self, pod: Object, container: Object, attempt: int) -> None:
+        """Make sure that the image is present. A finished pull triggers another start attempt."""
+        name = container["name"]
+
+        def secrets(names: Iterable[str]) -> Awaitable[Objects]:
+            return self._inputs.fetch(("secrets", each) for each in names)
+
+        def tell(type_: str, reason: str, message: str) -> None:
+            self._tell(type_, reason, message, name)
+
+        if self._node.images is not None:
+            retry = self._retry
+            request = Request.of(pod, container, attempt, secrets, lambda: retry(name))
+            await self._node.images.ensure(request, tell)
+
+    def _spec(
+        self, pod: Object, container: Object, action: Start, objects: Objects, shared: PodSandbox
+    ) -> ContainerSpec:
+        node = self._node
+        try:
+            env = environment.build(
+                pod,
+                container,
+                objects=objects,
+                services=node.services(),
+                allocatable=node.allocatable,
+                read=partial(node.volumes.read, pod),
+            )
+        except ValueError as error:  # The downward API does not have this field or quantity.
+            raise ConfigError(str(error)) from error
+        return container_config.build(
+            pod,
+            container,
+            attempt=action.attempt,
+            container_id=node.seams.randomness.randbytes(32).hex(),
+            env=env,
+            mounts=self._inputs.mounts(pod, container, env, action.attempt),
+            shared=shared,
+            resources=node.resources_of(pod, container),
+            target_id=self._target_id(container, shared.uid),
+        )
+
+    def _target_id(self, container: Object, uid: str) -> str:
+        """Return the ID of an ephemeral container's target container, or "" if it has none."""
+        name = container.get("targetContainerName")
+        found = self._node.runtime.containers(uid) if name else []
+        running = [c for c in found if c.name == name and c.running]
+        if name and not running:
+            raise RuntimeFailure("CreateContainerError", f"target container {name} is not running")
+        return running[-1].container_id if running else ""
+
+    async def _run(self, pod: Object, spec: ContainerSpec) -> str:
+        runtime, name = self._node.runtime, spec.name
+        self._tell("Normal", "Created", f"Created container: {name}", name)
+        self._resizer.first(pod)
+        started = await runtime.run(spec)
+        self._resizer.started(name)
+        log_links.tidy(self._node.data_dir, pod)
+        log_links.add(self._node.data_dir, pod, name, started.container_id, started.log_path)
+        self._tell("Normal", "Started", f"Started container {name}", name)
+        if runtime.warning and not self._warned:
+            self._warned = True
+            self._tell("Warning", "NoIsolation", runtime.warning, "")
+        return started.container_id

@@ -1,0 +1,96 @@
+"""Admits or rejects each pod that is bound to this node, once, and reports rejections."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from cluster.client import ClientError
+from cluster.kubelet.node import Node
+from cluster.kubelet.pods import admission, feature_checks, pod_status, pod_worker
+from cluster.kubelet.pods.admission import Refusal
+from cluster.kubelet.pods.pod_runner import PodRunner
+from cluster.machinery import host_ports
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+
+
+class PodAdmission:
+    """`node_now` returns the last observed Node, and `others` runs additional checks."""
+
+    def __init__(
+        self,
+        node: Node,
+        node_now: Callable[[], Object],
+        runners: Callable[[], Iterable[PodRunner]],
+        others: Callable[[Object], Refusal | None],
+    ) -> None:
+        self._node, self._node_now = node, node_now
+        self._runners, self._others = runners, others
+        self._refused: dict[str, Refusal] = {}
+        self._has_app_armor = feature_checks.has_app_armor()
+
+    async def admits(self, pod: Object) -> bool:
+        """Whether the pod may run here. A rejection is written to its status."""
+        uid = pod["metadata"]["uid"]
+        is_new = not self._node.runtime.containers(uid) and not pod_worker.is_terminal(pod)
+        if is_new and uid not in self._refused:
+            refusal = await self._node.devices.refusal(pod)
+            refusal = refusal or self._refusal(pod, self._node_now())
+            if refusal is not None and refusal[0] == admission.NODE_AFFINITY:
+                refusal = self._refusal(pod, await self._latest_node())
+            if refusal is None and self._node.cpus is not None:
+                refusal = self._node.cpus.refusal(pod)
+            if refusal is not None:
+                self._node.devices.take_back(uid)
+                self._refused[uid] = refusal
+        if uid in self._refused and not pod["metadata"].get("deletionTimestamp"):
+            self._reject(pod, *self._refused[uid])
+            return False
+        return True
+
+    async def _latest_node(self) -> Object:
+        """Get the Node from the API server, because it may just have been labelled for this pod."""
+        try:
+            return await self._node.client.get("nodes", self._node.name)
+        except (ApiError, ClientError):
+            return self._node_now()
+
+    def forget(self, uid: str) -> None:
+        self._refused.pop(uid, None)
+
+    def resize_refusal(self, pod: Object) -> Refusal | None:
+        if self._node.cpus is not None and self._node.cpus.has_own(pod["metadata"]["uid"]):
+            return "Infeasible", "Resize is infeasible for containers with exclusive CPUs"
+        capacity = admission.amounts(self._node.allocatable)
+        return admission.resize_refusal(pod, self._used(pod["metadata"]["uid"]), capacity)
+
+    def _refusal(self, pod: Object, node: Object) -> Refusal | None:
+        known = (node.get("status") or {}).get("allocatable") or {}
+        capacity = admission.amounts({**known, **self._node.allocatable})
+        ports = (p for r in self._present() for p in host_ports.of_pod(r.pod["spec"]))
+        able = feature_checks.refusal(
+            pod,
+            strict_groups=self._node.runtime.strict_groups,
+            app_armor=self._has_app_armor,
+            unsafe_sysctls=self._node.unsafe_sysctls,
+        )
+        return (
+            able or admission.refusal(pod, node, capacity, self._used(), ports) or self._others(pod)
+        )
+
+    def _used(self, without: str = "") -> dict[str, int]:
+        """Return the total requests of the node's pods, except the pod with the UID `without`."""
+        return admission.together(r.requests for r in self._present() if r.uid != without)
+
+    def _present(self) -> list[PodRunner]:
+        """Return the runners of the pods that still exist and are not terminal."""
+        runners = self._runners()
+        return [r for r in runners if not r.is_gone and not pod_worker.is_terminal(r.pod)]
+
+    def _reject(self, pod: Object, reason: str, message: str) -> None:
+        if pod_worker.is_terminal(pod):
+            return
+        subject = {"kind": "Pod", "apiVersion": "v1"} | pod
+        self._node.events.event(subject, "Warning", reason, message)
+        now_s = self._node.seams.clock.wall()
+        self._node.statuses.set(pod, pod_status.rejected(pod, reason, message, now_s))

@@ -1,0 +1,550 @@
+"""Runs one pod: executes the decisions of `pod_worker` and reports the pod's status."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from actors import failures
+from actors.backoff import exponential_s
+from actors.tasks import Tasks
+from cluster.client import ClientError
+from cluster.client.pods import remove_now
+from cluster.kubelet.allocation import pod_reservation, resizing
+from cluster.kubelet.allocation.pod_reservation import PodReservation
+from cluster.kubelet.allocation.resizer import Resizer
+from cluster.kubelet.allocation.resizing import AllocatedResources
+from cluster.kubelet.containers import container_config, log_links, post_start
+from cluster.kubelet.containers.backoff import Backoff
+from cluster.kubelet.containers.container_killer import ContainerKiller
+from cluster.kubelet.containers.container_starter import ContainerStarter, NotYet
+from cluster.kubelet.containers.environment import ConfigError
+from cluster.kubelet.containers.termination import TerminationMessages
+from cluster.kubelet.devices.pod_devices import PodDevices
+from cluster.kubelet.images.manager import ImageNotReady
+from cluster.kubelet.node import Node
+from cluster.kubelet.pods import admission, pod_status, pod_worker
+from cluster.kubelet.pods.cancellation import Stopped, Stopping
+from cluster.kubelet.pods.pod_inputs import PodInputs
+from cluster.kubelet.pods.pod_worker import Decision, Ending, Kill, Observed, Start, StartFailure
+from cluster.kubelet.pods.sandbox import AddressesExhausted
+from cluster.kubelet.probing.prober import ContainerProber
+from cluster.kubelet.runtimes import records
+from cluster.kubelet.runtimes.base import Container, RuntimeFailure, SandboxFailure
+from cluster.kubelet.stats.probe_results import ProbeResults
+from cluster.machinery.meta import Object
+from cluster.machinery.status import ApiError
+
+log = logging.getLogger(__name__)
+
+_KEPT_ATTEMPTS = 2
+_RETRY_S, _RETRY_MAX_S = 2.0, 60.0
+_FIRST_S = 1.0
+"""Delay a new pod's first status by this long. It usually runs by then, which saves a write."""
+_HELD = StartFailure("FaultInjected", "an experiment keeps the container stopped", math.inf)
+
+
+class PodRunner:
+    """The task that runs one pod. Call `wake` when anything about the pod may have changed."""
+
+    def __init__(
+        self,
+        node: Node,
+        pod: Object,
+        on_released: Callable[[str], None],
+        mirror: Callable[[], Object | None] | None = None,
+    ) -> None:
+        """For a static pod, `mirror` represents it in the API."""
+        self.mirror = mirror
+        self.pod = pod
+        self.uid: str = pod["metadata"]["uid"]
+        self._node = node
+        self._on_released = on_released
+        self._wake = asyncio.Event()
+        self._status: Object = {}
+        self._failures: dict[str, StartFailure] = {}
+        self._holds: list[Sequence[str]] = []
+        self._backoffs: dict[str, Backoff] = {}
+        self._probers: dict[str, ContainerProber] = {}
+        self.probe_results = ProbeResults()
+        clock = node.seams.clock
+        self._seen_s = clock.now()
+        self._killer = ContainerKiller(clock, node.runtime, node.handlers, self.wake)
+        self._gone = False
+        self._refresh = True  # An adopted pod must watch its ConfigMaps and Secrets again.
+        self._reclaimed = False
+        self._settled = False
+        self._ending: Ending | None = None
+        self._stopping = Stopping()
+        self._messages = TerminationMessages(node.data_dir, self.uid)
+        warn = partial(self._event, "Warning")
+        self._inputs = PodInputs(node, lambda: self.pod, self._messages, warn, self.end)
+        self._devices = PodDevices(node.devices, self.uid, warn)
+        self._reservation = PodReservation(node, self.uid, warn, self.end)
+        self._resizer = Resizer(
+            self.uid, node.data_dir, node.runtime, node.groups, node.refusal, node.resources_of,
+            self._resize_event,
+        )  # fmt: skip
+        self._starter = ContainerStarter(
+            node, self._inputs, self._resizer, self._event, self._retry, self._stopping
+        )
+        self._source: tuple[Object, AllocatedResources | None] | None = None
+        self._known: tuple[Object, dict[str, int]]
+        self._released = False
+        self._failed_syncs = 0
+        self._is_broken = False
+        self._tasks = Tasks(clock)
+        self._tasks.keep("pod", self._run, self._full_name)
+        self.wake()
+
+    def wake(self) -> None:
+        self._wake.set()
+
+    def update(self, pod: Object) -> None:
+        self.pod = pod
+        self._refresh = True
+        if pod["metadata"].get("deletionTimestamp"):
+            self._stopping.set()
+        self.wake()
+
+    def references_changed(self) -> None:
+        """Refresh volumes and retry failed starts after a ConfigMap or Secret changed."""
+        self._refresh = True
+        self._failures.clear()
+        self.wake()
+
+    def volumes_changed(self) -> None:
+        """Refresh volumes after the pod's claims may have become available or been expanded."""
+        if not self._node.volumes.look_again(self.uid) and not self._inputs.volume_tries:
+            return
+        self._refresh = True
+        if self._inputs.volume_tries:
+            self._failures.clear()
+        self.wake()
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the pod was deleted from the API."""
+        return self._gone
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether the node is stopping the pod, because of an eviction or a shutdown."""
+        return self._ending is not None
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the pod is terminal and none of its containers runs."""
+        running = any(each.running for each in self._node.runtime.containers(self.uid))
+        return self._status.get("phase") in ("Succeeded", "Failed") and not running
+
+    def end(self, reason: str, message: str, grace_s: float) -> None:
+        """Stop and fail the pod for a reason of the node. The first reason is kept."""
+        if self._ending is None and not self._gone:
+            self._ending = Ending(reason, message, grace_s)
+            self._stopping.set()
+            self._event("Warning", reason, message)
+            self.wake()
+
+    def hold(self, names: Sequence[str]) -> Callable[[], None]:
+        """Kill these containers and keep them stopped until the result is called."""
+
+        def release() -> None:
+            self._holds.remove(names)
+            for name in names:
+                self._backoffs.pop(name, None)
+            self.wake()
+
+        self._holds.append(names)
+        self.wake()
+        return release
+
+    def warn(self, reason: str, message: str, container: str) -> None:
+        self._event("Warning", reason, message, container)
+
+    def gone(self) -> None:
+        """Stop a force-deleted pod without reporting its status."""
+        self._gone = True
+        self._stopping.set()
+        self.wake()
+
+    async def stop(self) -> None:
+        """Stop the runner when the kubelet stops. The containers keep running."""
+        await self._tasks.stop()
+        await self._killer.stop()
+        await asyncio.gather(*(prober.stop() for prober in self._probers.values()))
+
+    def containers(self, name: str) -> list[Container]:
+        return [c for c in self._node.runtime.containers(self.uid) if c.name == name]
+
+    async def _run(self) -> None:
+        delay_s: float | None = None
+        while not self._released:
+            await self._wait(delay_s)
+            try:
+                delay_s = await (self._end_anyway() if self._is_broken else self._timed_sync())
+                self._failed_syncs = 0
+            except (ClientError, ApiError) as error:
+                log.warning("failed to sync pod %s, will retry: %s", self._full_name, error)
+                if isinstance(error, ApiError) and error.code < 500:
+                    self._event("Warning", "FailedSync", f"error syncing pod: {error}")
+                delay_s = _RETRY_S
+            except Exception as error:
+                delay_s = self._sync_failed(error)
+
+    @property
+    def _full_name(self) -> str:
+        metadata = self.pod["metadata"]
+        return f"{metadata.get('namespace', 'default')}/{metadata['name']}"
+
+    @property
+    def _is_going(self) -> bool:
+        return self._gone or self.pod["metadata"].get("deletionTimestamp") is not None
+
+    def _sync_failed(self, error: Exception) -> float:
+        """Report a sync failure and return the delay before the next attempt."""
+        self._event("Warning", "FailedSync", f"error syncing pod: {failures.said(error)}")
+        self._tasks.failed("pod", error, self._full_name)
+        self._failed_syncs += 1
+        if self._is_going and not self._is_broken and not isinstance(error, OSError):
+            self._is_broken = True
+            return 0.0
+        return exponential_s(self._failed_syncs, _RETRY_S, _RETRY_MAX_S)
+
+    async def _end_anyway(self) -> None:
+        """Stop the pod directly, because a bug prevents the normal termination path."""
+        grace_s = 0.0 if self._gone else pod_worker.grace_period_s(self.pod)
+        running = [c for c in self._node.runtime.containers(self.uid) if c.running]
+        await asyncio.gather(*(self._node.runtime.end(c.container_id, grace_s) for c in running))
+        await self._devices.release()
+        self._reservation.release()
+        metadata = {"deletionTimestamp": "gone"} | self.pod["metadata"]
+        await self._finish(self.pod | {"metadata": metadata})
+
+    async def _wait(self, delay_s: float | None) -> None:
+        if not self._wake.is_set():
+            timer = None
+            if delay_s is not None:
+                timer = self._node.seams.clock.call_later(max(0.0, delay_s), self.wake)
+            try:
+                await self._wake.wait()
+            finally:
+                if timer is not None:
+                    timer.cancel()
+        self._wake.clear()
+
+    async def _timed_sync(self) -> float | None:
+        clock, kind = self._node.seams.clock, "sync" if self._status else "create"
+        began_s = clock.now()
+        delay_s = await self._sync()
+        self._node.pod_times.passes[kind].observe(clock.now() - began_s)
+        return delay_s
+
+    async def _sync(self) -> float | None:
+        """Run one pass, and return the maximum delay before the next one."""
+        await self._adopt_running()
+        await self._resize()
+        self._kill_held()
+        now_s = self._node.seams.clock.wall()
+        pod = self._current()
+        decision = pod_worker.decide(pod, self._observed(), now_s, self._node.limits)
+        has_ended = pod_worker.Finished() in decision.actions
+        if has_ended and (wait_s := await self._devices.release()):
+            return wait_s  # Do not report the pod as finished while it holds devices.
+        if has_ended:
+            self._reservation.release()
+        if has_ended and self._node.cpus is not None:
+            self._node.cpus.take_back(self.uid)
+        self._report(pod, decision)
+        stops = self._ending is not None or pod_worker.must_stop(pod, now_s)
+        runs_on = not stops and not pod_worker.is_terminal(pod)
+        if runs_on and (self._refresh or self._token_due_s() <= now_s):
+            self._refresh = False
+            with contextlib.suppress(Stopped):
+                async with self._stopping.interrupts():
+                    await self._inputs.refresh_volumes(pod)
+        for action in decision.actions:
+            if isinstance(action, Start):
+                await self._start(pod, action)
+            elif isinstance(action, Kill):
+                self._kill(action)
+            else:
+                await self._finish(pod)
+        wake_s = math.inf if decision.wake_at_s is None else decision.wake_at_s
+        wake_s = min(wake_s, self._token_due_s() if runs_on else math.inf)
+        if runs_on and self._reservation.defers_resize:
+            wake_s = min(wake_s, now_s + pod_reservation.RETRY_S)
+        return None if wake_s == math.inf else wake_s - now_s
+
+    def _kill_held(self) -> None:
+        for name in {name for names in self._holds for name in names}:
+            for each in self.containers(name):
+                if each.running:
+                    self._kill(Kill(each.container_id, name, 0.0, f"Stopping container {name}"))
+
+    @property
+    def allocated_pod(self) -> Object:
+        """The pod with its allocated resources."""
+        return self._given()[0]
+
+    @property
+    def requests(self) -> dict[str, int]:
+        """The pod's allocated requests. See `admission.requests`."""
+        return self._given()[1]
+
+    def _given(self) -> tuple[Object, dict[str, int]]:
+        """Cache the allocated pod and requests, because every admission reads those of all pods."""
+        pod, allocated = source = self.pod, self._resizer.allocated
+        old = self._source
+        if old is None or old[0] is not pod or old[1] is not allocated:
+            given = resizing.as_given(pod, allocated)
+            self._source, self._known = source, (given, admission.requests(given))
+        return self._known
+
+    async def _resize(self) -> None:
+        if self._gone or self.is_ending or self.is_over:
+            return
+        pod, refusal = self.pod, None
+        self._reservation.defers_resize = False
+        if self._resizer.is_requested(pod):
+            refusal = await self._reservation.resize_refusal(pod)
+        self._resizer.allot(pod, refusal)
+        for each in await self._resizer.enforce(self.allocated_pod):
+            text = f"Container {each.name} resize requires restart"
+            grace_s = pod_worker.grace_period_s(self.pod)
+            self._kill(Kill(each.container_id, each.name, grace_s, text))
+        if self._resizer.allocated is not None and not self._resizer.allocated.unenforced():
+            self._reservation.shrink(self.requests)
+
+    def _resize_event(self, reason: str, error: str) -> None:
+        pod = self.pod if resizing.is_refusal(reason) else self.allocated_pod
+        type_ = "Warning" if error else "Normal"
+        self._event(type_, reason, resizing.message(pod, reason, error))
+
+    def _token_due_s(self) -> float:
+        due_s = self._node.tokens.due_s(self.uid)
+        return math.inf if due_s is None else due_s
+
+    def _current(self) -> Object:
+        """Return the pod with our latest status, which the API may not show yet."""
+        status = dict(self.pod.get("status") or {})
+        if self._status:
+            own = {entry["type"]: entry for entry in self._status["conditions"]}
+            ours = {*own, *resizing.CONDITIONS}
+            others = [c for c in status.get("conditions") or () if c.get("type") not in ours]
+            status |= self._status | {"conditions": [*own.values(), *others]}
+        metadata = self.pod["metadata"]
+        if self._gone and not metadata.get("deletionTimestamp"):
+            metadata = metadata | {"deletionTimestamp": "gone"}
+        return self.allocated_pod | {"status": status, "metadata": metadata}
+
+    def _observed(self) -> Observed:
+        runtime = self._node.runtime
+        return Observed(
+            containers=runtime.containers(self.uid),
+            health={container_id: p.health for container_id, p in self._probers.items()},
+            failures=self._failures | {name: _HELD for names in self._holds for name in names},
+            backoffs=self._backoffs,
+            pod_ips=self._node.sandboxes.addresses(self.uid),
+            runtime=runtime.name,
+            ending=self._ending,
+            allocated=self._resizer.allocated,
+            devices=self._devices.statuses(self.pod),
+        )
+
+    def _report(self, pod: Object, decision: Decision) -> None:
+        now_s = self._node.seams.clock.wall()
+        observed = self._observed()
+        for name in decision.waiting:
+            if name not in observed.failures and observed.latest(name) is not None:
+                self._event_once_back_off(pod, observed, name)
+        old = self._status or pod.get("status") or {}
+        self._status = pod_status.build(pod, observed, decision, now_s, self._node.ips)
+        self._node.terminations.note(old, self._status)
+        if self._status["phase"] == "Running" != old.get("phase"):
+            self._node.pod_times.starts.observe(self._node.seams.clock.now() - self._seen_s)
+        shown = self.mirror() if self.mirror is not None else self.pod
+        # Nothing more is reported once cleaned up.
+        if shown and not self._gone and not self._reclaimed:
+            starts = any(isinstance(action, Start) for action in decision.actions)
+            is_first = starts and not observed.containers
+            self._node.statuses.set(shown, self._status, _FIRST_S if is_first else 0.0)
+
+    def _event_once_back_off(self, pod: Object, observed: Observed, name: str) -> None:
+        old = {s["name"]: s for s in self._status.get("containerStatuses") or ()}
+        state = (old.get(name) or {}).get("state") or {}
+        if (state.get("waiting") or {}).get("reason") != "CrashLoopBackOff":
+            metadata = pod["metadata"]
+            who = f"{metadata['name']}_{metadata['namespace']}({self.uid})"
+            text = f"Back-off restarting failed container {name} in pod {who}"
+            self._event("Warning", "BackOff", text, name)
+
+    def _event(self, type_: str, reason: str, message: str, container: str = "") -> None:
+        path = pod_worker.field_path(self.pod, container) if container else ""
+        subject = {"kind": "Pod", "apiVersion": "v1"} | self.pod
+        self._node.events.event(subject, type_, reason, message, field_path=path)
+
+    async def _start(self, pod: Object, action: Start) -> None:
+        container = self._container(action.name)
+        if problem := await self._reservation.before_start(pod):
+            self._fail(action.name, "ContainerCreating", problem, pod_reservation.RETRY_S)
+            self.wake()
+            return
+        try:
+            container_id = await self._starter.start(pod, container, action)
+        except Stopped:
+            return
+        except NotYet:
+            self._fail(action.name, "ContainerCreating", "", self._inputs.waited_in_vain())
+        except ConfigError as error:
+            self._failed(action.name, "CreateContainerConfigError", str(error))
+        except ImageNotReady as error:
+            self._fail(action.name, error.reason, error.message, error.retry_s)
+            self.wake()
+            return
+        except (AddressesExhausted, SandboxFailure) as error:
+            self._event("Warning", "FailedCreatePodSandBox", str(error))
+            self._fail(action.name, "ContainerCreating", "")
+        except RuntimeFailure as error:
+            self._failed(action.name, error.reason, error.message)
+        else:
+            self._failures.pop(action.name, None)
+            await self._after_start(container, container_id)
+        if action.backoff is not None and self.containers(action.name):
+            self._backoffs[action.name] = action.backoff
+        await self._drop_old_attempts(action.name)
+        self.wake()
+
+    def _container(self, name: str) -> Object:
+        return next(c for c in pod_worker.all_containers(self.allocated_pod) if c["name"] == name)
+
+    def _retry(self, name: str) -> None:
+        self._failures.pop(name, None)
+        self.wake()
+
+    def _failed(self, name: str, reason: str, message: str) -> None:
+        self._event("Warning", "Failed", f"Error: {message}", name)
+        if not self.containers(name) or reason.startswith("Create"):
+            self._fail(name, reason, message)
+
+    def _fail(self, name: str, reason: str, message: str, delay_s: float | None = None) -> None:
+        delay_s = self._node.limits.initial_s if delay_s is None else delay_s
+        at_s = self._node.seams.clock.wall() + delay_s
+        self._failures[name] = StartFailure(reason, message, at_s)
+
+    async def _after_start(self, container: Object, container_id: str) -> None:
+        name, ip = container["name"], self._node.sandboxes.address(self.uid)
+        problem = ""
+        if (container.get("lifecycle") or {}).get("postStart"):
+            self._report(self._current(), Decision())
+            handlers, stopping = self._node.handlers, self._stopping
+            problem = await post_start.run(handlers, container, container_id, ip, stopping)
+        if not problem:
+            self._probe(container, container_id)
+            return
+        self._event("Warning", "FailedPostStartHook", problem, name)
+        grace_s = pod_worker.grace_period_s(self.pod)
+        self._kill(Kill(container_id, name, grace_s, f"FailedPostStartHook of container {name}"))
+
+    def _probe(self, container: Object, container_id: str, *, was_ready: bool = False) -> None:
+        name = container["name"]
+        prober = ContainerProber(
+            container,
+            container_id,
+            self._node.sandboxes.address(self.uid),
+            self._node.handlers,
+            self._node.seams,
+            self.wake,
+            lambda reason, text: self._event("Warning", reason, text, name),
+            self.probe_results,
+            was_ready=was_ready,
+        )
+        self._probers[container_id] = prober
+        prober.start()
+
+    async def _adopt_running(self) -> None:
+        """Start probing containers that predate this kubelet, and handle those that have exited."""
+        running = {c.container_id: c for c in self._node.runtime.containers(self.uid) if c.running}
+        for container_id in [i for i in self._probers if i not in running]:
+            await self._probers.pop(container_id).stop()
+        for container_id, container in running.items():
+            if container_id not in self._probers and not self._killer.is_killing(container_id):
+                was_ready = container_id in pod_status.ready_ids(self.pod)
+                self._probe(self._container(container.name), container_id, was_ready=was_ready)
+        self._read_messages()
+
+    def _read_messages(self) -> None:
+        for ended in self._node.runtime.containers(self.uid):
+            if ended.running or ended.message:
+                continue
+            message = self._messages.read(self._container(ended.name), ended)
+            if message:
+                self._node.runtime.annotate(ended.container_id, message)
+
+    def _kill(self, action: Kill) -> None:
+        container = self._container(action.name)
+        grace = 0.0 if self._gone else action.grace_s
+        ip = self._node.sandboxes.address(self.uid)
+        if self._killer.kill(action.container_id, container, ip, grace):
+            self._event("Normal", "Killing", action.message, action.name)
+
+    async def drop_old_attempts(self, keep: int) -> None:
+        """Remove old attempts of all containers to free disk space."""
+        for container in pod_worker.all_containers(self.pod):
+            await self._drop_old_attempts(container["name"], keep)
+
+    async def _drop_old_attempts(self, name: str, keep: int = _KEPT_ATTEMPTS) -> None:
+        for old in self.containers(name)[:-keep]:
+            if old.running:
+                continue
+            await self._node.runtime.remove(old.container_id)
+            for path in (old.log_path, self._messages.file(name, old.attempt)):
+                if os.path.exists(path):
+                    os.unlink(path)
+
+    async def _finish(self, pod: Object) -> None:
+        """Clean up a stopped pod, and then remove it from the API if it is being deleted.
+
+        As upstream, this order guarantees that nothing is left once the pod object is gone.
+        """
+        metadata = pod["metadata"]
+        if metadata.get("deletionTimestamp") is None:
+            await self._settle()
+            return
+        if not self._gone:
+            await self._node.statuses.flush(self.uid)
+        await self._reclaim()
+        if not self._gone:
+            await remove_now(self._node.client, pod)
+        self._node.statuses.forget(self.uid)
+        self._node.tokens.forget(self.uid)
+        self._node.sandboxes.release(self.uid)  # Reuse its address only after the pod is gone.
+        self._released = True
+        self._on_released(self.uid)
+
+    async def _settle(self) -> None:
+        """Clean up a finished pod that is not deleted, keeping only its logs and records."""
+        if not self._settled:
+            await self._node.runtime.stop_pod(self.uid)
+            await self._node.volumes.tear_down(self.uid)
+            self._node.sandboxes.retire(self.uid)
+            self._settled = True
+
+    async def _reclaim(self) -> None:
+        self._reclaimed = True
+        if self._node.images is not None:
+            await self._node.images.forget(self.uid)
+        await self._node.runtime.remove_pod(self.uid)
+        if self._node.groups is not None:
+            await asyncio.to_thread(self._node.groups.remove, self.uid)
+        await self._node.volumes.tear_down(self.uid)
+        data_dir = self._node.data_dir
+        logs_of_pod = container_config.log_folder(data_dir, self.pod)
+        for path in (os.path.join(data_dir, "pods", self.uid), logs_of_pod):
+            await asyncio.to_thread(records.remove_tree, path)
+        log_links.tidy(data_dir, self.pod)

@@ -1,0 +1,1 @@
+"""The kubelet's HTTPS server, its access control and its certificates."""

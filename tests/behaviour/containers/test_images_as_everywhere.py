@@ -1,0 +1,116 @@
+"""`--image=nginx` works. If the registry is unreachable, a pod falls back or reports what to do."""
+
+from __future__ import annotations
+
+import json
+import time
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import image_archives
+import patience
+import pytest
+from node_cluster import Cluster, needs_kubectl, needs_root
+from patience import eventually
+from registries import DOCKER_REGISTRY, docker_registry
+
+from cluster.kubelet.host.node_object import architecture
+from cluster.kubelet.images import packing
+from cluster.kubelet.images.store import ImageStore
+from cluster.kubelet.network import availability
+
+PAGE = "the first page"
+AWAY = "127.0.0.1:9"
+"""An address on which nothing listens."""
+SLEEP = ("--", "sleep", "1000")
+pytestmark = [
+    needs_kubectl,
+    needs_root,
+    pytest.mark.skipif(DOCKER_REGISTRY is None, reason="docker-registry is not installed"),
+    pytest.mark.skipif(bool(image_archives.needs()), reason="busybox-static is not installed"),
+    pytest.mark.skipif(bool(availability.why_not()), reason="pods have no networks here"),
+]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Yield a cluster whose docker.io is a test registry, with a library/nginx built from
+    busybox.
+    """
+    top = tmp_path_factory.mktemp("images")
+    serve = ["sh", "-c", f"echo '{PAGE}' > /var/index.html; exec httpd -f -p 80 -h /var"]
+    archive = image_archives.busybox(top / "nginx.tar", "nginx:latest", Cmd=serve)
+    store = ImageStore(str(top / "store"))
+    packing.load(store, str(archive), architecture())
+    with docker_registry(top / "registry") as registry:
+        registry.push(Path(store.folder), "library/nginx", "latest")
+        hub = {"docker.io": {"server": f"http://{registry.address}"}}
+        node = {"registries": hub, "host_files": "offline"}
+        made = Cluster(tmp_path_factory.mktemp("cluster"), node=node, own_networks=True)
+        yield made
+        made.close()
+
+
+def run(cluster: Cluster, name: str, image: str, *command: str) -> None:
+    on_node = json.dumps({"spec": {"nodeName": "node-1", "terminationGracePeriodSeconds": 1}})
+    words = ("run", name, f"--image={image}", f"--overrides={on_node}")
+    cluster.kubectl(*words, *(("--command",) if command else ()), *command)
+
+
+def event(cluster: Cluster, name: str, beginning: str) -> str:
+    """Wait for the pod's event with this prefix, and return its reason and message."""
+
+    def found() -> str:
+        events = cluster.get("events", f"--field-selector=involvedObject.name={name}")["items"]
+        texts = [f"{each['reason']}: {each['message']}" for each in events]
+        return next((text for text in texts if text.startswith(beginning)), "")
+
+    text: str = eventually(found, beginning)
+    return text
+
+
+def test_an_image_is_pulled_by_its_short_name_and_serves_its_page(cluster: Cluster) -> None:
+    run(cluster, "web", "nginx")
+    cluster.wait("web", "condition=Ready")
+    address = cluster.get("pod", "web")["status"]["podIP"]
+
+    def page() -> bytes:
+        answer: bytes = urllib.request.urlopen(f"http://{address}/", timeout=10).read()
+        return answer
+
+    assert eventually(page) == f"{PAGE}\n".encode()
+    assert event(cluster, "web", "Pulling: ") == 'Pulling: Pulling image "nginx"'
+    assert event(cluster, "web", 'Pulled: Successfully pulled image "nginx" in ')
+    cluster.kubectl("delete", "pod", "web")
+
+
+def test_without_its_registry_a_pod_with_a_command_goes_on_and_says_so(cluster: Cluster) -> None:
+    begun_s = time.monotonic()
+    run(cluster, "worker", f"{AWAY}/python:3", *SLEEP)
+    cluster.wait("worker", "condition=Ready")
+    assert time.monotonic() - begun_s < patience.seconds(10.0)
+    warning = event(cluster, "worker", "RegistryUnreachable: ")
+    assert "this machine's own files" in warning
+    assert "raykube image load" in warning
+    cluster.kubectl("delete", "pod", "worker")
+
+
+def test_without_its_registry_a_pod_without_a_command_says_what_to_do(cluster: Cluster) -> None:
+    run(cluster, "waiting", f"{AWAY}/nginx")
+    text = event(cluster, "waiting", "Failed: Failed to pull image")
+    assert "cannot be reached" in text
+    assert "raykube image load" in text
+    cluster.kubectl("delete", "pod", "waiting")
+
+
+def test_an_image_that_the_registry_does_not_have_is_an_error(cluster: Cluster) -> None:
+    run(cluster, "missing", "ngnix", *SLEEP)
+
+    def reason() -> Any:
+        (status,) = cluster.get("pod", "missing")["status"]["containerStatuses"]
+        return status["state"]["waiting"]["reason"]
+
+    eventually(lambda: reason() in ("ErrImagePull", "ImagePullBackOff"))
+    cluster.kubectl("delete", "pod", "missing")

@@ -1,0 +1,91 @@
+"""Hosts of a Ray cluster for tests: see `cluster.harness.hosts`."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from patience import seconds
+
+from actors.hosts import ray_version
+from cluster.harness.hosts import Hosts
+from cluster.kubelet.network import availability
+
+NEEDS = [
+    pytest.mark.cluster,
+    pytest.mark.skipif(bool(why := availability.why_not()), reason=why),
+    pytest.mark.skipif(not shutil.which("kubectl"), reason="kubectl is not installed"),
+    pytest.mark.skipif(not shutil.which("ip"), reason="needs iproute2"),
+]
+RESTARTS_THE_HEAD = pytest.mark.skipif(
+    not ray_version.has_disk_storage(ray_version.installed()),
+    reason="the head of this release of Ray cannot keep its data on disk",
+)
+
+
+class Machine:
+    """One emulated host, from the view of a user logged in to it."""
+
+    def __init__(self, hosts: Hosts, home: Path | str, number: int = 1) -> None:
+        self._hosts, self._number = hosts, number
+        self._environment = hosts.environment | {"RAYKUBE_HOME": str(home)}
+        self._kubeconfig = f"{home}/kubeconfig"
+
+    def run(self, *command: str, number: int = 0, usual_s: float = 240) -> str:
+        done = self.tried(*command, number=number, usual_s=usual_s)
+        assert done.returncode == 0, f"{command}: {done.stdout}\n{done.stderr}"
+        return done.stdout
+
+    def tried(
+        self, *command: str, number: int = 0, usual_s: float = 240
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command and return its result, even if it fails."""
+        return subprocess.run(
+            [*self._hosts.inside(number or self._number), *command],
+            env=self._environment,
+            capture_output=True,
+            text=True,
+            timeout=seconds(usual_s),
+        )
+
+    def up(self, *options: str) -> None:
+        """Start a cluster and point `kubectl` at it."""
+        wait = f"--wait={seconds(120):.0f}s"
+        own = ("--ray-address", self._hosts.ray_address, "--kubeconfig", self._kubeconfig)
+        self.raykube("up", *own, wait, *options)
+
+    def raykube(self, *words: str) -> str:
+        return self.run(*self.command(*words))
+
+    def command(self, *words: str) -> list[str]:
+        return [str(Path(sys.executable).with_name("raykube")), *words]
+
+    def keep_kubeconfig(self) -> None:
+        """Fetch the kubeconfig on a host other than the one where `up` ran."""
+        command = " ".join(self.command("kubeconfig"))
+        self.run("sh", "-c", f"{command} >{self._kubeconfig}")
+
+    def kubectl(self, *words: str) -> str:
+        return self.run("kubectl", f"--kubeconfig={self._kubeconfig}", *words)
+
+
+def links(machine: Machine, number: int) -> list[str]:
+    told = json.loads(machine.run("ip", "-j", "link", number=number))
+    return [link["ifname"] for link in told]
+
+
+def ready_nodes(machine: Machine) -> set[str]:
+    nodes = json.loads(machine.kubectl("get", "nodes", "-o", "json"))["items"]
+    conditions = {node["metadata"]["name"]: node["status"]["conditions"] for node in nodes}
+    told = {name: {each["type"]: each["status"] for each in c} for name, c in conditions.items()}
+    return {name for name, each in told.items() if each.get("Ready") == "True"}
+
+
+def status(machine: Machine, *options: str) -> dict[str, Any]:
+    told: dict[str, Any] = json.loads(machine.raykube("status", "-o", "json", *options))
+    return told

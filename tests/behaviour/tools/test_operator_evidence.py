@@ -1,0 +1,79 @@
+"""`raykube test operator` passes a plan only if its disturbance had an observed effect."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+from patience import seconds
+
+from cluster.cli.errors import CommandError
+from cluster.cli.main import cli
+from cluster.harness.cluster import Cluster
+from cluster.operator_tests import plans, verdict, written
+from cluster.operator_tests.good_runs import GoodRuns
+from cluster.operator_tests.trial import Trial
+
+OPERATOR = Path(__file__).parents[1] / "operators" / "watcher.py"
+STEPS = [
+    {"apply": "{apiVersion: v1, kind: ConfigMap, metadata: {name: x, labels: {copy: all}}}"},
+    {"wait": {"kind": "secret", "name": "x-b"}},
+    {"apply": "{apiVersion: v1, kind: ServiceAccount, metadata: {name: unwatched}}"},
+]
+SLOW = [
+    pytest.param(plan, marks=pytest.mark.more)
+    for plan in ("stop:create:secrets:1", "old:before-1:1")
+]
+
+
+def document(*command: str) -> dict[str, Any]:
+    return {
+        "apiVersion": "testing.raykube.dev/v1alpha1", "kind": "OperatorTest",
+        "metadata": {"name": "x"}, "spec": {"operator": {"command": [*command]}, "steps": STEPS},
+    }  # fmt: skip
+
+
+def judged(name: str) -> verdict.Result:
+    """Compare a run with itself, so that only the evidence decides."""
+    test = written.read(document(sys.executable, str(OPERATOR)))
+    plan = plans.parse(name, test.steps)
+    outcome = Trial(test, ".", seconds(0.3), seconds(10)).run(plan)
+    assert not outcome.problems, outcome.said
+    return verdict.judge(plan, GoodRuns([outcome], ()), outcome)
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("plan", [*SLOW, "miss:1-1"])
+def test_a_disturbance_with_an_effect_passes(plan: str) -> None:
+    result = judged(plan)
+    assert result.verdict == verdict.PASSED, result.told
+
+
+@pytest.mark.parametrize("plan", [*SLOW, "miss:1-1"])
+def test_a_silently_disabled_disturbance_is_undecided(
+    plan: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Cluster, "begin_api_fault", lambda _self, _settings: None)
+    result = judged(plan)
+    assert result.verdict == verdict.UNDECIDED
+    assert "no observed effect" in result.told[0]
+
+
+@pytest.mark.more
+@pytest.mark.parametrize("plan", ["miss:3-3", "stop:create:secrets:9"])
+def test_a_disturbance_that_never_triggers_is_undecided(plan: str) -> None:
+    assert judged(plan).verdict == verdict.UNDECIDED
+
+
+@pytest.mark.more
+def test_an_operator_that_never_connects_is_undecided(tmp_path: Path) -> None:
+    (file := tmp_path / "test.json").write_text(json.dumps(document("false")))
+    done = CliRunner().invoke(cli, ["test", "operator", str(file), "-o", "json"])
+    assert isinstance(done.exception, CommandError)
+    result = json.loads(done.stdout)
+    assert (result["verdict"], done.exception.code) == (verdict.UNDECIDED, 1)
+    assert "sent no request" in result["reasons"][0]

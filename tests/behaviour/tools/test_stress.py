@@ -1,0 +1,221 @@
+"""Stress tests run the user's objects, touch only what they created, and need evidence to pass."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from actors.seams import system_seams
+from cluster.client import Client, ClientConfig
+from cluster.harness.cluster import Cluster
+from cluster.stress import cleanup, profile, runner, steady
+from cluster.stress.burner import config
+from cluster.stress.burner.jobs import Jobs
+from cluster.stress.cleanup import Journal
+from cluster.stress.load import Plan, Population
+from cluster.stress.manifests import NODE_LABEL
+from cluster.stress.session import RUN_LABEL
+from cluster.stress.steady import SteadyLoad
+from raykube.testing import dev_cluster
+
+HEAD = {"apiVersion": "chaos.raykube.dev/v1alpha1", "kind": "StressProfile"}
+PATIENT = dict.fromkeys(("create", "delete", "patch", "get", "list", "podStart"), "2m")
+EXAMPLES = Path(__file__).parents[3] / "examples" / "stress"
+MAP = "{apiVersion: v1, kind: ConfigMap, metadata: {name: 'm-{{.Iteration}}-{{.Replica}}'}}"
+POD = """
+apiVersion: v1
+kind: Pod
+metadata: {name: "p-{{.Replica}}"}
+spec: {nodeSelector: {no: such-node}, containers: [{name: a, image: a}]}
+"""
+THRESHOLD = {"conditionType": "Ready", "metric": "P99", "threshold": "1s"}
+LATENCY = [{"name": "podLatency", "thresholds": [THRESHOLD]}]
+Row = dict[str, Any]
+
+
+@pytest.fixture(scope="module")
+def kube() -> Iterator[Cluster]:
+    with dev_cluster() as cluster:
+        cluster.patch("node", "node-0", {"metadata": {"labels": {NODE_LABEL: "true"}}})
+        yield cluster
+
+
+class Runs:
+    """Runs workloads as the command does. `clean` is the step that a killed run leaves out."""
+
+    _numbers = itertools.count()
+
+    def __init__(self, kube: Cluster, directory: Path) -> None:
+        self._kube, self._directory = kube, directory
+        self.namespace = f"test-{next(self._numbers)}"
+        (directory / "map.yaml").write_text(MAP)
+        (directory / "pod.yaml").write_text(POD)
+
+    def play(self, workload: runner.Workload) -> Row:
+        run_id = Journal(self._directory / "runs").begin()
+        return asyncio.run(runner.run(self._kube.kubeconfig, run_id, workload, print))
+
+    def jobs(self, *jobs: Row, **settings: Any) -> Row:
+        common = {"namespace": self.namespace, "namespacedIterations": False, "qps": 100}
+        named = [{"name": f"job{n}", **common, **job} for n, job in enumerate(jobs)]
+        (file := self._directory / "jobs.yaml").write_text(
+            yaml.safe_dump({"global": settings, "jobs": named})
+        )
+        return self.play(Jobs(config.read(file), limits()))
+
+    def clean(self) -> None:
+        async def remove() -> list[str]:
+            client = Client(ClientConfig.from_kubeconfig(self._kube.kubeconfig), system_seams())
+            try:
+                return await Journal(self._directory / "runs").remove_objects(client)
+            finally:
+                await client.close()
+
+        problems = asyncio.run(remove())
+        assert not problems, problems
+        for kind in ("namespaces", "customresourcedefinitions"):
+            assert self._kube.list(kind, "", RUN_LABEL) == []
+
+
+@pytest.fixture
+def runs(kube: Cluster, tmp_path: Path) -> Iterator[Runs]:
+    yield (made := Runs(kube, tmp_path))
+    made.clean()
+
+
+def limits(**spec: Any) -> profile.Profile:
+    return profile.parse({**HEAD, "spec": {"p99": PATIENT, **spec}}, EXAMPLES)
+
+
+def until_measured(monkeypatch: pytest.MonkeyPatch, load: SteadyLoad) -> None:
+    """Replace the experiment, which decides the duration, by a wait for a sample of each kind."""
+
+    async def wait(_command: object) -> None:
+        def is_measured() -> bool:
+            since_s = load.findings.steady_s or 0
+            groups = {
+                p.group
+                for p in load.tracker.pods
+                if p.created_s > since_s and "Ready" in p.latencies_s
+            }
+            return groups == {"pods", "web"} and all(
+                {c.verb for c in each.calls if c.invoked_s > since_s and c.outcome == "ok"}
+                >= each.spec.p99_s.keys() - {"podStart"}
+                for each in load._populations
+            )
+
+        while not is_measured():
+            await asyncio.sleep(0.1)
+
+    monkeypatch.setattr(steady.faults, "run", wait)
+
+
+def test_the_objects_of_a_profile_are_churned_and_measured(
+    runs: Runs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    objects = yaml.safe_load((EXAMPLES / "profile.yaml").read_text())["spec"]["objects"]
+    objects = [each | {"count": 1 + bool(each["churnPerSecond"]), "p99": {}} for each in objects]
+    load = SteadyLoad(Plan(3, 1, 1, 0, ["wait"]), limits(objects=objects))
+    until_measured(monkeypatch, load)
+    result = runs.play(load)
+    assert (result["verdict"], result["reasons"]) == ("Passed", [])
+    names = {row["name"] for row in result["objectives"]}
+    assert {"widgets: p99 delete latency", "web: p99 pod startup latency"} <= names
+
+
+def test_silently_disabled_churn_is_undecided(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Population, "churn", lambda _self: asyncio.sleep(0))
+    result = runs.play(SteadyLoad(Plan(1, 5, 0, 0.3), limits()))
+    assert result["verdict"] == "Undecided"
+    assert "p99 create latency" in result["reasons"][-1]
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(("limit", "verdict"), [("1ms", "Failed"), ("2m", "Undecided")])
+def test_pods_that_never_start_do_not_pass(
+    runs: Runs, monkeypatch: pytest.MonkeyPatch, limit: str, verdict: str
+) -> None:
+    monkeypatch.setattr(steady, "SETTLE_S", 1.0)
+    objects = [{"name": "stuck", "template": POD, "p99": {"podStart": limit}}]
+    result = runs.play(SteadyLoad(Plan(0, 0, 0, 1), limits(objects=objects)))
+    assert result["verdict"] == verdict
+    assert any("steady state was not reached" in reason for reason in result["reasons"])
+
+
+def test_the_example_jobs_create_churn_patch_read_and_delete(runs: Runs) -> None:
+    overrides = ["jobs.0.jobIterations=2", "global.measurements.0.thresholds.0.threshold=2m"]
+    jobs = Jobs(config.read(EXAMPLES / "jobs.yaml", overrides), limits())
+    result = runs.play(jobs)
+    assert (result["verdict"], result["reasons"]) == ("Passed", [])
+    verbs = [call.verb for call in jobs.calls]
+    assert [verbs.count(verb) for verb in ("create", "patch", "get", "delete")] == [3, 2, 2, 3]
+    assert "deploy: P99 pod Ready latency" in {row["name"] for row in result["objectives"]}
+
+
+@pytest.mark.more
+def test_churn_replaces_namespaces_and_gc_deletes_them(runs: Runs, kube: Cluster) -> None:
+    result = runs.jobs({
+        "jobIterations": 4, "iterationsPerNamespace": 2, "namespacedIterations": True, "gc": True,
+        "churnConfig": {"cycles": 1, "percent": 50}, "objects": [{"objectTemplate": "map.yaml"}],
+    })  # fmt: skip
+    assert (result["verdict"], result["reasons"]) == ("Passed", [])
+    assert kube.list("namespaces", "", RUN_LABEL) == []
+
+
+def test_existing_namespaces_and_objects_are_left_alone(runs: Runs, kube: Cluster) -> None:
+    metadata = {"name": runs.namespace, "labels": {"kube-burner.io/job": "job0"}}
+    kinds = ("Namespace", "ConfigMap")
+    for kind in kinds:
+        kube.apply({"apiVersion": "v1", "kind": kind, "metadata": {**metadata}})
+    selected = [{"kind": kind, "labelSelector": metadata["labels"]} for kind in kinds]
+    result = runs.jobs(
+        {"jobType": "delete", "objects": selected}, {"objects": [{"objectTemplate": "map.yaml"}]}
+    )
+    runs.clean()
+    assert result["verdict"] == "Undecided"
+    assert sum("did not create it" in reason for reason in result["reasons"]) == 2
+    assert any("already exists" in reason for reason in result["reasons"])
+    for kind in kinds:
+        assert "deletionTimestamp" not in kube.get(kind, runs.namespace)["metadata"]
+
+
+@pytest.mark.more
+def test_a_run_whose_objects_stay_is_reported_and_cleaned_up_later(
+    runs: Runs, kube: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "map.yaml").write_text(MAP.replace("{name", "{finalizers: [a.example/b], name"))
+    runs.jobs({"objects": [{"objectTemplate": "map.yaml"}]})
+    with monkeypatch.context() as patch:
+        patch.setattr(cleanup, "PATIENCE_S", 0.5)
+        with pytest.raises(AssertionError, match=f"Namespace {runs.namespace} .* not gone yet"):
+            runs.clean()
+    kube.patch("configmap", "m-0-1", {"metadata": {"finalizers": None}}, runs.namespace)
+
+
+def test_a_selector_or_threshold_that_matches_nothing_is_undecided(runs: Runs) -> None:
+    objects = [{"kind": "Secret", "labelSelector": {"typo": "x"}}]
+    result = runs.jobs({"jobType": "read", "objects": objects}, measurements=LATENCY)
+    assert (result["verdict"], result["reasons"]) == ("Undecided", [
+        "job job0: the selector typo=x matched no Secret",
+        "objectives without a sample: job0: p99 get latency, all jobs: P99 pod Ready latency",
+    ])  # fmt: skip
+
+
+@pytest.mark.more
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"maxWaitTimeout": "1s"}, "p-1 (1 in all) is not ready after 1 s"),
+        ({"waitWhenFinished": False, "measurements": LATENCY}, "P99 pod Ready latency"),
+    ],
+)
+def test_a_job_whose_pods_never_start_fails(runs: Runs, fields: Row, reason: str) -> None:
+    result = runs.jobs({**fields, "objects": [{"objectTemplate": "pod.yaml"}]})
+    assert result["verdict"] == "Failed"
+    assert reason in result["reasons"][0]
