@@ -12,6 +12,7 @@ from cluster.apiserver import bodies
 from cluster.apiserver.admission.chain import Chain, Operation, Review
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.bodies import Object
+from cluster.apiserver.idle_applies import IdleApplies
 from cluster.apiserver.kubelet_client import KubeletClient
 from cluster.apiserver.metrics import Metrics
 from cluster.apiserver.negotiation import CUSTOM, TYPED, ResponseFormat, wanted
@@ -56,6 +57,7 @@ class ServedResource:
     schema: Object | None = None
     versions: Versions = BUILTIN
     stored_as: str = ""
+    idle_applies: IdleApplies = field(default_factory=IdleApplies, compare=False)
 
 
 class Watches(set["Session"]):

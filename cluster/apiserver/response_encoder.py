@@ -13,7 +13,7 @@ from cluster.apiserver import encodings, table_rows
 from cluster.apiserver.negotiation import JSON, META_GROUP, PROTOBUF, ResponseFormat
 from cluster.http.messages import Response, chunk
 from cluster.machinery import printing, resources, status
-from cluster.machinery.codec import json_codec
+from cluster.machinery.codec import json_codec, protobuf
 from cluster.machinery.resources import Resource
 from cluster.storage import offload
 from cluster.storage.entry import Entry
@@ -57,6 +57,16 @@ class ResponseEncoder:
         """Whether this is the form of Table that kubectl requests by default."""
         return (self.wanted.shape, self.wanted.encoding, self._include) == (TABLE, JSON, "Metadata")
 
+    @property
+    def _caches_messages(self) -> bool:
+        return not self.wanted.shape and self.wanted.encoding == PROTOBUF
+
+    def _message(self, entry: Entry) -> bytes:
+        if entry.message is None:
+            resource = self.resource
+            entry.message = protobuf.message_of(entry.decode(), resource.api_version, resource.kind)
+        return entry.message
+
     def _row_printer(self) -> printing.Printer:
         return self._printer or printing.printer(self.resource)
 
@@ -66,11 +76,22 @@ class ResponseEncoder:
             return Response(code, data, self.wanted.content_type)
         return await offload.compute_if(offload.is_large(data), self._one, data, code)
 
+    async def entry(self, entry: Entry) -> Response:
+        """Encode an object from the watch cache."""
+        if not self._caches_messages:
+            return await self.one(entry.data)
+        large = entry.message is None and offload.is_large(entry.data)
+        message = await offload.compute_if(large, self._message, entry)
+        data = protobuf.envelope(self.resource.api_version, self.resource.kind, message)
+        return Response(200, data, self.wanted.content_type)
+
     async def many(self, page: Page) -> Response:
         """Encode a list."""
-        size = sum(len(entry.data) for entry in page.entries)
+        size = sum([len(entry.data) for entry in page.entries])
         if self._caches_rows and size <= JOINED_INLINE_BYTES:
             size = table_rows.uncached_bytes(page.entries, self._row_printer())
+        elif self._caches_messages and size <= JOINED_INLINE_BYTES:
+            size = sum([len(entry.data) for entry in page.entries if entry.message is None])
         limit = offload.LARGE_BYTES // 4 if self.transcodes else JOINED_INLINE_BYTES
         return await offload.compute_if(size > limit, self._many, page)
 
@@ -95,6 +116,11 @@ class ResponseEncoder:
             rows = table_rows.encode(page.entries, printer, self.now_s, version)
             head = json_codec.encode(self._table((), list_meta)).removesuffix(b"]}")
             return Response(200, head, self.wanted.content_type, rest=[*rows, b"]}\n"])
+        if self._caches_messages:
+            version, kind = self.resource.api_version, self.resource.list_kind
+            messages = [entry.message or self._message(entry) for entry in page.entries]
+            head, *rest = protobuf.list_pieces(version, kind, list_meta, messages)
+            return Response(200, head, self.wanted.content_type, rest=rest)
         if self.wanted.shape == TABLE:
             return self._list(self._table(map(Entry.decode, page.entries), list_meta), "rows")
         if self.wanted.shape:

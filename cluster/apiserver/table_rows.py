@@ -1,11 +1,13 @@
 """Encodes the rows of Tables as JSON, and caches each row with its version of the object.
 
-A cached row has the encoded cells with gaps for ages, and the position of the metadata in the
-object's stored bytes. It takes about 400 bytes, and is freed together with the cache entry.
+A cached row has the encoded cells with gaps for ages, the cells with the ages that were last shown,
+and the position of the metadata in the object's bytes. It takes about 700 bytes, and is freed
+together with the cache entry.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 from functools import lru_cache
@@ -13,7 +15,7 @@ from typing import NamedTuple
 
 from cluster.machinery.codec import json_codec
 from cluster.machinery.printing import Printer
-from cluster.machinery.printing.duration import Placeholders, human
+from cluster.machinery.printing.duration import Placeholders, human, resolution_s
 from cluster.storage.entry import Entry
 
 _PLACEHOLDER = re.compile(rb"\\u0000(-?\d+\.\d+)\\u0000")
@@ -25,11 +27,26 @@ class _Row(NamedTuple):
     """A format string, with `%b` for each age."""
     moments_s: tuple[float, ...]
     metadata: slice
+    shown: bytes = b""
+    """The cells with their ages. They are valid from `from_s` until `until_s`."""
+    from_s: float = 0.0
+    until_s: float = 0.0
+
+    def at(self, now_s: float) -> _Row:
+        """Return the row with the ages that it has at this time."""
+        ages, until_s = [], math.inf
+        for moment_s in self.moments_s:
+            age = int(now_s - moment_s)
+            step_s = resolution_s(age)
+            until_s = min(until_s, moment_s + age - age % step_s + step_s if age >= 0 else now_s)
+            ages.append(_age(age))
+        shown = self.cells % tuple(ages)
+        return _Row(self.printer, self.cells, self.moments_s, self.metadata, shown, now_s, until_s)
 
 
 def uncached_bytes(entries: Iterable[Entry], printer: Printer) -> int:
     """Return the size of the objects that `encode` would have to decode."""
-    return sum(len(e.data) for e in entries if e.row is None or e.row.printer is not printer)
+    return sum([len(e.data) for e in entries if e.row is None or e.row.printer is not printer])
 
 
 def encode(
@@ -43,13 +60,14 @@ def encode(
     for entry in entries:
         row: _Row | None = entry.row
         if row is None or row.printer is not printer:
-            row = entry.row = _cacheable(entry, printer)
+            row = _cacheable(entry, printer)
         if row is None:
             obj = entry.decode()
             cells, metadata = map(json_codec.encode, (printer.row(obj, now_s), obj["metadata"]))
         else:
-            cells = row.cells % tuple([_age(int(now_s - each)) for each in row.moments_s])
-            metadata = entry.data[row.metadata]
+            if not row.from_s <= now_s < row.until_s:
+                row = entry.row = row.at(now_s)
+            cells, metadata = row.shown, entry.data[row.metadata]
         pieces.append(b"".join((start, cells, middle, metadata, b"}}")))
         start = b',{"cells":'
     return pieces

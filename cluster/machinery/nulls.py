@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.machinery import schema
+from cluster.machinery.codec import json_codec
 
 _ZEROS: dict[str, Any] = {
     "string": "",
@@ -26,6 +27,11 @@ def resolve(obj: dict[str, Any], type_name: str) -> None:
 
 def contains_null(value: Any) -> bool:
     """Return whether the value contains a null. Most objects do not, and are skipped."""
+    try:
+        if b"null" not in json_codec.encode(value):
+            return False
+    except TypeError:  # YAML can hold values that JSON cannot.
+        pass
     rest = [value]
     while rest:
         item = rest.pop()

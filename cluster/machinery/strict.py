@@ -117,6 +117,7 @@ def _marked(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 _KEY_ENDS = re.compile(rb'"\s*:')
+_ESCAPED_KEY_END = re.compile(rb"\\u00(?:22|3[aA])")
 
 
 def _key_ends(body: bytes) -> int:
@@ -125,17 +126,18 @@ def _key_ends(body: bytes) -> int:
     return len(_KEY_ENDS.findall(body))
 
 
-def _keys(value: Any) -> int:
-    """How many keys all objects of a JSON value have together."""
-    number, rest = 0, [value]
-    while rest:
-        item = rest.pop()
-        if isinstance(item, dict):
-            number += len(item)
-            rest.extend(item.values())
-        elif isinstance(item, list):
-            rest.extend(item)
-    return number
+def _lost_no_key(body: bytes, value: Any) -> bool:
+    """Return True only if decoding `body` to `value` has certainly dropped no duplicate key.
+
+    A string can contain what looks like the end of a key. That counts in both texts, unless the
+    body spells it with an escape.
+    """
+    if _ESCAPED_KEY_END.search(body):
+        return False
+    try:
+        return _key_ends(body) == json_codec.encode(value).count(b'":')
+    except TypeError:
+        return False
 
 
 def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
@@ -144,7 +146,7 @@ def duplicate_fields(body: bytes, value: Any = None) -> list[str]:
     `value` is the decoded body, if known. If it has as many keys as the text appears to have, there
     are no duplicates and the text is not parsed again.
     """
-    if value is not None and _key_ends(body) == _keys(value):
+    if value is not None and _lost_no_key(body, value):
         return []
     # Small bodies need the fast decoder: the JSON in `kubectl apply`'s annotation leads here.
     large = len(body) > json_codec.MAX_ORJSON_TOKENS

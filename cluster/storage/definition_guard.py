@@ -20,27 +20,34 @@ class DefinitionGuard:
 
     def __init__(self, guard: Guard, store: Store, cache: ResourceCache, key: str) -> None:
         self._guard, self._store, self._cache, self._key = guard, store, cache, key
+        self._known = 0, False
+        """The last cached revision of the CRD, and whether it was terminating."""
 
     async def check(self, resource: Resource, obj: Object, fresh: bool) -> list[Compare]:
         """404 if there is no such definition any more, 405 if it is being deleted."""
         compares = await self._guard.check(resource, obj, fresh)
         found = None if fresh else self._cached()
-        revision, definition = found or await self._stored()
-        if definition["metadata"].get("deletionTimestamp"):
+        revision, is_terminating = found or await self._stored()
+        if is_terminating:
             text = "create not allowed while custom resource definition is terminating"
             raise status.failure(405, "MethodNotAllowed", text)
         return [*compares, Compare(self._key.encode(), "mod", "=", revision)]
 
-    def _cached(self) -> tuple[int, Object] | None:
+    def _cached(self) -> tuple[int, bool] | None:
         entry = self._cache.get(self._key)
-        return None if entry is None else (entry.revision, _metadata(entry.data))
+        if entry is None:
+            return None
+        if entry.revision != self._known[0]:
+            self._known = entry.revision, _is_terminating(entry.data)
+        return self._known
 
-    async def _stored(self) -> tuple[int, Object]:
+    async def _stored(self) -> tuple[int, bool]:
         result = await self._store.range(self._key.encode())
         if not result.kvs:
             raise status.path_not_found()
-        return result.kvs[0].mod_revision, _metadata(result.kvs[0].value)
+        return result.kvs[0].mod_revision, _is_terminating(result.kvs[0].value)
 
 
-def _metadata(definition: bytes) -> Object:
-    return encoding.decode_outline(definition, metadata_only=True)
+def _is_terminating(definition: bytes) -> bool:
+    metadata = encoding.decode_outline(definition, metadata_only=True)["metadata"]
+    return bool(metadata.get("deletionTimestamp"))

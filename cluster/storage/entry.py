@@ -19,15 +19,17 @@ OUTLINE_BYTES = 64 * 1024
 class Entry:
     """One version of an object. `data` is what clients receive.
 
-    Only `row` changes: the API server caches the object's row of a Table there.
+    The API server caches other encodings here when a client first asks for them: `row` is the
+    object's row of a Table, and `message` its protobuf message.
     """
 
-    __slots__ = ("data", "fields", "key", "labels", "revision", "row")
+    __slots__ = ("data", "fields", "key", "labels", "message", "revision", "row")
 
     def __init__(self, key: str, revision: int, data: bytes, labels: Fields, fields: Fields):
         self.key, self.revision, self.data = key, revision, data
         self.labels, self.fields = labels, fields
         self.row: Any = None
+        self.message: bytes | None = None
 
     def decode(self) -> Object:
         """A fresh object; the caller may change it."""

@@ -30,6 +30,7 @@ from cluster.storage.cache import ResourceCache
 from cluster.storage.claims import Allocator
 from cluster.storage.encoding import Object
 from cluster.storage.encryption import Stale
+from cluster.storage.entry import Entry
 from cluster.storage.event_leases import SharedLeases
 from cluster.storage.feed import Progress
 from cluster.storage.fencing import FencedStore
@@ -68,6 +69,8 @@ class Stored(NamedTuple):
 
     revision: int
     stored: bytes
+    is_cached: bool = False
+    """A version from the watch cache may be outdated, and is already in the served form."""
 
     @property
     def data(self) -> bytes:
@@ -80,13 +83,14 @@ class Stored(NamedTuple):
 class Written(NamedTuple):
     """The outcome of a write. If `removed` is set, `data` is the deleted object's last state.
 
-    `revision` is that of the transaction, or of the existing object if nothing changed.
+    `revision` is that of the transaction, or of the existing object if it is `unchanged`.
     """
 
     data: bytes
     created: bool = False
     removed: bool = False
     revision: int = 0
+    unchanged: bool = False
 
     @property
     def obj(self) -> Object:
@@ -158,25 +162,31 @@ class Registry:
 
     # -- reading -----------------------------------------------------------------------------
 
-    async def get(self, namespace: str, name: str, resource_version: str = "") -> bytes:
-        """The object's bytes: the newest, or at least as new as `resource_version`."""
-        if resource_version in ("", None):
+    async def get(self, namespace: str, name: str) -> bytes:
+        """Return the newest version of an object, as clients receive it."""
+        return (await self.entry(namespace, name)).data
+
+    async def entry(self, namespace: str, name: str, resource_version: str = "") -> Entry:
+        """Return the newest version of an object, or one at least as new as `resource_version`."""
+        key = self.key(namespace, name)
+        if not resource_version:
             try:
-                await self._env.feed.fresh_below(self.key(namespace, name))
-            except status.ResourceVersionTooLarge:  # the cache lags
-                return await self._newest(namespace, name)
+                await self._env.feed.fresh_below(key)
+            except status.ResourceVersionTooLarge:  # The cache lags, so read from the store.
+                found = await self._read(namespace, name)
+                [data] = await self.form.load([found.stored])
+                return self.cache.shown(key, data, found.revision)
         elif resource_version != "0":
             await self._env.feed.reach(int(resource_version))
-        entry = self.cache.get(self.key(namespace, name))
+        entry = self.cache.get(key)
         if entry is None:
             raise status.not_found(self.resource, name)
-        return entry.data
+        return entry
 
-    async def _newest(self, namespace: str, name: str) -> bytes:
-        """From the store, as upstream reads it."""
-        found = await self._read(namespace, name)
-        [data] = await self.form.load([found.stored])
-        return self.cache.shown(self.key(namespace, name), data, found.revision).data
+    async def is_current(self, entry: Entry) -> bool:
+        """Return whether the store has this version, under the current encryption key."""
+        kvs = (await self._store.range(entry.key.encode())).kvs
+        return any(kv.mod_revision == entry.revision and type(kv.value) is not Stale for kv in kvs)
 
     async def _read(self, namespace: str, name: str) -> Stored:
         result = await self._store.range(self.key(namespace, name).encode())
@@ -194,13 +204,15 @@ class Registry:
         entry = self.cache.get(self.key(namespace, name))
         if entry is None:
             return None
-        return Stored(entry.revision, encoding.unsplice(entry.data))
+        return Stored(entry.revision, encoding.unsplice(entry.data), is_cached=True)
 
     async def _load(self, current: Stored) -> Object:
         """The object as this resource's version shows it; the caller may change it."""
         await offload.account(current.stored)
-        (data,) = await self.form.load([current.stored])
-        return await offload.compute(Stored(current.revision, data).decode)
+        if not current.is_cached:
+            (data,) = await self.form.load([current.stored])
+            current = Stored(current.revision, data)
+        return await offload.compute(current.decode)
 
     # -- creating ----------------------------------------------------------------------------
 
@@ -372,21 +384,19 @@ class Registry:
         """
         change = change if leaves_old else partial(_of_copy, change)
         current = self._cached(namespace, name)
-        certain = current is None
         for attempt in range(WRITE_ATTEMPTS):
-            if current is None:
-                current, certain = await self._read(namespace, name), True
+            current = current or await self._read(namespace, name)
             try:
                 new = await self._changed(current, change, subresource, attempt, validate)
             except ApiError:
-                if certain:
+                if not current.is_cached:
                     raise
                 current = None
                 continue
-            outcome = await self._try_update(current, new, certain, dry_run, await extra())
+            outcome = await self._try_update(current, new, dry_run, await extra())
             if isinstance(outcome, Written):
                 return outcome
-            current, certain = outcome, outcome is not None
+            current = outcome
         raise status.conflict(self.resource, name)
 
     async def bind(
@@ -452,23 +462,25 @@ class Registry:
         self,
         current: Stored,
         changed: tuple[Object, Object, bool],
-        certain: bool,
         dry_run: bool,
         more: Charge,
-    ) -> Written | Stored | None:
-        """Written on success, Stored if there is a newer version, None to read the object again."""
+    ) -> Written | Stored:
+        """Write the object. Returns the version in the store if the update must be retried."""
         new, old, finished = changed
-        name = old["metadata"]["name"]
-        key = self.key(old["metadata"].get("namespace", ""), name).encode()
+        name, namespace = old["metadata"]["name"], old["metadata"].get("namespace", "")
+        key = self.key(namespace, name).encode()
         new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
         data = await offload.compute(_encoded_update, new, old, len(current.stored))
+        if current.is_cached and data == current.stored and not finished:
+            found = await self._read(namespace, name)
+            if found.revision != current.revision:
+                return found
+            current = found
         stored = await self.form.dump(data)
-        guessed = not certain and data == current.stored  # a cached version is in the served form
-        stale = isinstance(current.stored, Stale)  # rewrite it with the current encryption key
-        if (guessed or stored == current.stored) and not finished and not stale:
-            if not certain:
-                return None
-            return self._written(data, current.revision, dry_run)
+        stale = isinstance(current.stored, Stale)  # Rewrite it with the current encryption key.
+        if stored == current.stored and not (finished or stale or current.is_cached):
+            shown = encoding.splice(data, current.revision)
+            return Written(shown, revision=current.revision, unchanged=True)
         held, wanted = self.strategy.claims(old), self.strategy.claims(new)
         compares, ops = claiming.operations(held, {} if finished else wanted, self._claimed_by(key))
         write: Op = Delete(key) if finished else await self._put(key, stored)
@@ -503,19 +515,17 @@ class Registry:
         with the store.
         """
         current = self._cached(namespace, name)
-        certain = current is None
         for _ in range(WRITE_ATTEMPTS):
-            if current is None:
-                current, certain = await self._read(namespace, name), True
+            current = current or await self._read(namespace, name)
             obj = await self._load(current)
             refusal = options.preconditions.refusal(self.resource, obj)
-            if refusal is not None and certain:
+            if refusal is not None and not current.is_cached:
                 raise refusal
             if refusal is not None:
                 current = None
                 continue
             outcome = deletion.begin(obj, self.strategy, options, self._env.seams.clock.wall())
-            if outcome == "keep" and certain:
+            if outcome == "keep" and not current.is_cached:
                 return self._written(encoding.encode(obj), current.revision, options.dry_run)
             if outcome == "keep":
                 current = None
@@ -523,7 +533,7 @@ class Registry:
             newer = await self._try_delete(current, obj, outcome == "remove", options.dry_run)
             if isinstance(newer, Written):
                 return newer
-            current, certain = newer, True
+            current = newer
         raise status.conflict(self.resource, name)
 
     async def _try_delete(

@@ -17,6 +17,7 @@ from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding, offload
+from cluster.storage.entry import Entry
 from cluster.storage.registry import Written
 
 APPLY_YAML = "application/apply-patch+yaml"
@@ -29,11 +30,15 @@ MAX_ANNOTATION_BYTES = 256 * 1024
 async def apply_patch(call: Call) -> Response:
     """Apply a configuration. Responds with 201 if it creates, or 409 with the conflicts."""
     encoder = call.encoder()
+    if (same := await _repeated(call)) is not None:
+        return await encoder.entry(same)
     writer = field_managers.writer(call)
+    warned = len(call.request.warnings)
     config = await offload.compute(read, call)
+    is_clean = len(call.request.warnings) == warned
     for attempt in range(ATTEMPTS):
         try:
-            written = await _update(call, config, writer)
+            written = await _update(call, config, writer, remember=is_clean)
             break
         except ApiError as error:
             if error.reason != "NotFound" or call.target.subresource:
@@ -47,16 +52,48 @@ async def apply_patch(call: Call) -> Response:
     return await encoder.one(written.data, 201 if written.created else 200)
 
 
-async def _update(call: Call, config: Object, writer: Writer) -> Written:
+async def _repeated(call: Call) -> Entry | None:
+    """Return the object if this request is already known not to change its current version.
+
+    Decoding, merging and validation would give the same result again. Admission might not, so it
+    runs every time. If it changes the object, the caller starts over.
+    """
+    registry, known = call.registry, call.served.idle_applies
+    entry = registry.cache.get(registry.key(call.namespace, call.target.name))
+    if entry is None or not known.has(call.request, entry.revision):
+        return None
+    if not await registry.is_current(entry):
+        return None
+    await offload.account(entry.data)
+    live = await offload.compute(entry.decode)
+    new = await offload.compute(encoding.copied, live)
+    await call.admit("update", new, live)
+    if not await offload.compute(json_codec.same, new, live):
+        known.forget(call.request)
+        return None
+    await call.validate("update", new, live)
+    return entry
+
+
+async def _update(call: Call, config: Object, writer: Writer, *, remember: bool) -> Written:
+    is_idle = False
+
     async def change(live: Object) -> Object:
+        nonlocal is_idle
         # Otherwise fields that an older version stored would conflict with themselves.
         await offload.compute(equality.settle, live)
         merged = await offload.compute(onto, call, live, config, writer)
         new = await offload.compute(_conformed, call, merged)
+        await offload.compute(apply.settle, new, live)
+        is_idle = await offload.compute(json_codec.same, new, live)
         await call.admit("update", new, live)
+        is_idle = is_idle and await offload.compute(json_codec.same, new, live)
         return new
 
-    return await call.update(change)
+    written = await call.update(change)
+    if remember and is_idle and written.unchanged:
+        call.served.idle_applies.add(call.request, written.revision)
+    return written
 
 
 async def _create(call: Call, config: Object, writer: Writer) -> Written:

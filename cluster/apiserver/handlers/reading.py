@@ -13,7 +13,7 @@ async def get(call: Call) -> Response:
     encoder = call.encoder()
     version = call.request.parameter("resourceVersion")
     parameters.check_version(version)
-    return await encoder.one(await call.registry.get(call.namespace, call.target.name, version))
+    return await encoder.entry(await call.registry.entry(call.namespace, call.target.name, version))
 
 
 async def list_(call: Call) -> Response:

@@ -2,6 +2,8 @@ r"""Converts between Kubernetes protobuf (a message in the `k8s\0` envelope) and
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Any
 
 from cluster.machinery import schema
@@ -19,6 +21,11 @@ from cluster.machinery.errors import BadRequest
 MAGIC = b"k8s\x00"
 MAX_DEPTH = 64
 """Maximum nesting of messages. Only JSON schemas are recursive."""
+_ENVELOPE_END = wire.delimited(3, b"") + wire.delimited(4, b"")
+_ITEM = wire.tag(2, wire.BYTES)
+"""The tag of `items` in every list type."""
+
+_Encoder = Callable[[Any], bytes]
 
 
 def decode(body: bytes) -> dict[str, Any]:
@@ -33,17 +40,37 @@ def decode(body: bytes) -> dict[str, Any]:
 def encode(obj: dict[str, Any]) -> bytes:
     """Encode an object. Raises BadRequest if its kind is unknown or a value is invalid."""
     api_version, kind = str(obj.get("apiVersion")), str(obj.get("kind"))
+    return envelope(api_version, kind, message_of(obj, api_version, kind))
+
+
+def message_of(obj: dict[str, Any], api_version: str, kind: str) -> bytes:
+    """Encode an object without its envelope. Raises BadRequest as `encode` does."""
     type_name = schema.type_for(api_version, kind)
     if type_name is None:
         raise BadRequest(f'no kind "{kind}" is registered for version "{api_version}"')
-    return envelope(api_version, kind, encode_message(obj, type_name))
+    return encode_message(obj, type_name)
 
 
 def envelope(api_version: str, kind: str, message: bytes) -> bytes:
     """Return the magic bytes followed by a runtime.Unknown that wraps the message."""
+    return _envelope_start(api_version, kind, len(message)) + message + _ENVELOPE_END
+
+
+def list_pieces(
+    api_version: str, kind: str, metadata: dict[str, Any], items: Sequence[bytes]
+) -> list[bytes]:
+    """Encode a list from the messages of its items, in pieces that the caller joins."""
+    pieces = [b"", message_of({"metadata": metadata}, api_version, kind)]
+    for item in items:
+        pieces += _ITEM + wire.varint(len(item)), item
+    pieces[0] = _envelope_start(api_version, kind, sum(map(len, pieces)))
+    return [*pieces, _ENVELOPE_END]
+
+
+def _envelope_start(api_version: str, kind: str, message_bytes: int) -> bytes:
     type_meta = wire.delimited(1, api_version.encode()) + wire.delimited(2, kind.encode())
-    body = wire.delimited(1, type_meta) + wire.delimited(2, message)
-    return MAGIC + body + wire.delimited(3, b"") + wire.delimited(4, b"")
+    raw = wire.tag(2, wire.BYTES) + wire.varint(message_bytes)
+    return MAGIC + wire.delimited(1, type_meta) + raw
 
 
 def watch_frame(type_: str, enveloped: bytes) -> bytes:
@@ -87,7 +114,12 @@ def _decode_into(
         slot = message.slots.get(number)
         if slot is None:
             continue
-        if slot.inline:
+        if slot.wire == "string" and slot.label == "optional":
+            if text := wire.text(_bytes(value)):
+                out[slot.name] = text
+            elif slot.keep_zero:
+                out[slot.name] = ""
+        elif slot.inline:
             inner = inline_layout(type_name, slot.wire)
             name = slot.wire if schema.find(slot.wire) else type_name
             _decode_into(out, _bytes(value), inner, name, depth + 1)
@@ -184,52 +216,64 @@ def _scalar(name: str, kind: int, value: wire.Value) -> Any:
 
 def encode_message(obj: dict[str, Any], type_name: str) -> bytes:
     """Encode an object of an API type. Null and unknown fields are omitted."""
-    return _encode_message(obj, layout(type_name), type_name)
+    return _message_encoder(type_name, "")(obj)
 
 
-def _encode_message(obj: dict[str, Any], message: MessageLayout, type_name: str) -> bytes:
-    parts = []
-    for slot in message.slots.values():
-        if slot.inline:
-            name = slot.wire if schema.find(slot.wire) else type_name
-            inner = _encode_message(obj, inline_layout(type_name, slot.wire), name)
-            if inner:
-                parts.append(wire.delimited(slot.number, inner))
-        elif obj.get(slot.name) is not None:
-            parts.append(_encode_slot(slot, obj[slot.name]))
-    return b"".join(parts)
+@cache
+def _message_encoder(type_name: str, embedded: str) -> _Encoder:
+    """Compile the encoder of a type, or of a message that is `embedded` in the type."""
+    message = inline_layout(type_name, embedded) if embedded else layout(type_name)
+    owner = embedded if embedded and schema.find(embedded) else type_name
+    slots = message.slots.values()
+    fields = {slot.name: _field_encoder(slot) for slot in slots if not slot.inline}
+    inlined = [(slot.number, _message_encoder(owner, slot.wire)) for slot in slots if slot.inline]
+
+    def encode_fields(obj: dict[str, Any]) -> bytes:
+        parts = []
+        for name, value in obj.items():
+            if name in fields and value is not None:
+                try:
+                    parts.append(fields[name](value))
+                except (TypeError, ValueError, AttributeError) as error:
+                    raise BadRequest(f"protobuf: {name}: {error}") from error
+        for number, encode_inlined in inlined:
+            if inner := encode_inlined(obj):
+                parts.append(wire.delimited(number, inner))
+        return b"".join(parts)
+
+    return encode_fields
 
 
-def _encode_slot(slot: Slot, value: Any) -> bytes:
-    try:
-        if slot.label == "map":
-            element = map_element(slot.wire)
-            return b"".join(
-                wire.delimited(slot.number, _entry(element, key, item))
-                for key, item in value.items()
-            )
-        if slot.label == "repeated":
-            return b"".join(encode_value(slot.number, slot.wire, item) for item in value)
-        return encode_value(slot.number, slot.wire, value)
-    except (TypeError, ValueError, AttributeError) as error:
-        raise BadRequest(f"protobuf: {slot.name}: {error}") from error
+def _field_encoder(slot: Slot) -> _Encoder:
+    if slot.label == "map":
+        key, item = _value_encoder(1, "string"), _value_encoder(2, map_element(slot.wire))
+        return lambda value: b"".join(
+            [wire.delimited(slot.number, key(k) + (b"" if v is None else item(v)))
+             for k, v in value.items()]
+        )  # fmt: skip
+    one = _value_encoder(slot.number, slot.wire)
+    return (lambda value: b"".join(map(one, value))) if slot.label == "repeated" else one
 
 
-def _entry(element: str, key: str, item: Any) -> bytes:
-    value = b"" if item is None else encode_value(2, element, item)
-    return wire.delimited(1, key.encode()) + value
-
-
-def encode_value(number: int, name: str, value: Any) -> bytes:
-    """One field with its tag."""
-    if name == "string":
-        return wire.delimited(number, str(value).encode())
-    if name == "bytes":
-        return wire.delimited(number, special.base64_bytes(value))
+def _value_encoder(number: int, name: str) -> _Encoder:
+    """Return a function that encodes one value with its tag."""
     if name == "double":
-        return wire.double_field(number, float(value))
-    if name in SCALARS:
-        return wire.number_field(number, int(value))
-    if name in SPECIAL:
-        return wire.delimited(number, special.encode(name, value))
-    return wire.delimited(number, encode_message(value, name))
+        return lambda value: wire.double_field(number, float(value))
+    varint = wire.varint
+    if name in ("bool", "int32", "int64"):
+        number_tag = wire.tag(number, wire.VARINT)
+        return lambda value: number_tag + varint(int(value))
+    tag = wire.tag(number, wire.BYTES)
+
+    def delimited(value: Any) -> bytes:
+        if name == "string":
+            data = str(value).encode()
+        elif name == "bytes":
+            data = special.base64_bytes(value)
+        elif name in SPECIAL:
+            data = special.encode(name, value)
+        else:  # The encoder is looked up here, because JSON schemas are recursive.
+            data = _message_encoder(name, "")(value)
+        return tag + varint(len(data)) + data
+
+    return delimited

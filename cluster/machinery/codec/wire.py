@@ -10,6 +10,7 @@ from cluster.machinery.errors import BadRequest
 VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 Value = int | bytes
 """An int for varints and fixed-width fields (raw bits), bytes for length-delimited ones."""
+_ONE_BYTE = [bytes([value]) for value in range(0x80)]
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:
@@ -31,12 +32,17 @@ def fields(data: bytes) -> Iterator[tuple[int, int, Value]]:
     """(field number, wire type, value) of each field, in order."""
     at, end = 0, len(data)
     while at < end:
-        tag, at = read_varint(data, at)
+        tag = data[at]
+        tag, at = (tag, at + 1) if tag < 0x80 else read_varint(data, at)
         number, kind = tag >> 3, tag & 7
         if number == 0:
             raise BadRequest("protobuf: illegal tag 0")
-        value, at = _read_value(data, at, kind)
-        yield number, kind, value
+        if kind == BYTES and at < end and data[at] < min(0x80, end - at):  # Most fields are short.
+            start, at = at + 1, at + 1 + data[at]
+            yield number, kind, data[start:at]
+        else:
+            value, at = _read_value(data, at, kind)
+            yield number, kind, value
 
 
 def _read_value(data: bytes, at: int, kind: int) -> tuple[Value, int]:
@@ -76,6 +82,8 @@ def double(bits: int) -> float:
 
 def varint(value: int) -> bytes:
     """Encode a varint. As in Go, a negative number takes ten bytes."""
+    if 0 <= value < 0x80:
+        return _ONE_BYTE[value]
     value &= 0xFFFF_FFFF_FFFF_FFFF
     out = bytearray()
     while value > 0x7F:

@@ -50,12 +50,13 @@ class CustomKind:
         metadata = obj["metadata"] = obj.get("metadata") or {}
         strict.prune(metadata, schema.OBJECT_META)
         nulls.drop(metadata)
-        pruning.prune(obj, self.structural)
+        if not known or self.structural.has_embedded:
+            pruning.prune(obj, self.structural)
 
     def default(self, obj: Object, *, applied: bool = False) -> None:
         omitempty.drop(obj.get("metadata") or {}, schema.OBJECT_META)
         defaulting.apply(obj, self.structural)
-        if not applied:
+        if not applied and nulls.contains_null(obj):
             defaulting.drop_nulls(obj, self.structural)
 
     def read(self, obj: Object) -> None:

@@ -34,6 +34,11 @@ def human(seconds: float) -> str:
     return f"{days // 365}y"
 
 
+def resolution_s(seconds: int) -> int:
+    """Return a step such that `human` is constant between multiples of it, near this age."""
+    return 1 if seconds < 600 else 60 if seconds < 8 * 3600 else 3600
+
+
 def _two(first: int, unit: str, second: int, smaller: str) -> str:
     return f"{first}{unit}{second}{smaller}" if second else f"{first}{unit}"
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
+from collections.abc import Mapping
 from typing import Any
 
 from cluster.machinery.cel import clock, types
@@ -132,18 +133,19 @@ def _resource_fields(name: str) -> dict[str, Type]:
 
 
 def value_of(value: Any, node: Structural) -> Any:
-    """A JSON value as the CEL value of its schema."""
+    """Convert a JSON value to the CEL value that its schema describes."""
     if value is None or node.int_or_string:
         return value
+    if isinstance(value, dict):
+        return _object_value(value, node)
     if isinstance(value, str):
-        return _text(value, node.raw.get("format") or "") if node.type == "string" else value
-    if isinstance(value, bool):
-        return value
-    if isinstance(value, int | float):
-        return float(value) if node.type == "number" else int(value)
+        form = node.raw.get("format")
+        return _text(value, form) if form and node.type == "string" else value
     if isinstance(value, list):
         return _list_value(value, node)
-    return _object_value(value, node)
+    if isinstance(value, bool):
+        return value
+    return float(value) if node.type == "number" else int(value)
 
 
 def _text(value: str, form: str) -> Any:
@@ -168,18 +170,27 @@ def _list_value(value: list[Any], node: Structural) -> list[Any]:
     if node.list_type != "map":
         return list(items)
     found = MapList(items)
-    found.keys = tuple(escape(key) or key for key in node.list_map_keys)
+    fields = {} if node.items is None else _cel_fields(node.items)
+    found.keys = tuple([fields[key][0] if key in fields else key for key in node.list_map_keys])
     return found
+
+
+def _cel_fields(node: Structural) -> Mapping[str, tuple[str, Structural]]:
+    if node.cel_fields is None:
+        named = ((name, escape(name), child) for name, child in node.properties.items())
+        node.cel_fields = {name: (escaped, child) for name, escaped, child in named if escaped}
+    return node.cel_fields
 
 
 def _object_value(value: dict[str, Any], node: Structural) -> dict[str, Any]:
     if node.additional is not None:
         return {name: value_of(item, node.additional) for name, item in value.items()}
-    found = Struct()
-    for name, child in node.properties.items():
-        escaped = escape(name)
-        if name in value and escaped is not None:
-            found[escaped] = value_of(value[name], child)
+    found, fields = Struct(), _cel_fields(node)
+    for name, item in value.items():
+        if name in fields:
+            escaped, child = fields[name]
+            is_plain = type(item) is str and "format" not in child.raw
+            found[escaped] = item if is_plain else value_of(item, child)
     if node.is_resource:
         for name in ("apiVersion", "kind"):
             if name in value:

@@ -33,12 +33,12 @@ class _Defaulter:
                 self.apply(item, node.items)
 
     def _object(self, value: dict[str, Any], node: Structural) -> None:
-        for name, child in node.properties.items():
+        for name, child in node.defaulted:
             if child.default_bytes and (name not in value or _null(value[name], child)):
                 value[name] = self._default(name, child)
             if name in value:
                 self.apply(value[name], child)
-        if node.additional is None:
+        if node.additional is None or not node.additional.has_defaults:
             return
         for name, item in value.items():
             if name in node.properties:

@@ -14,6 +14,8 @@ MIXED_CASE = "may have mixed case, but should otherwise match: "
 
 def validate_embedded(value: Any, node: Structural, errors: ErrorList, path: str = "") -> None:
     """Validate every embedded resource in an object."""
+    if not node.has_embedded:
+        return
     if isinstance(value, list):
         for at, item in enumerate(value if node.items is not None else ()):
             validate_embedded(item, node.items, errors, f"{path}[{at}]")  # type: ignore[arg-type]

@@ -45,6 +45,8 @@ class _Node:
     properties: dict[str, _Node] = field(default_factory=dict)
     items: _Node | None = None
     additional: _Node | None = None
+    has_transitions: bool = False
+    """Whether a rule at or below this node must run even if the value has not changed."""
 
 
 class _Spent(Exception):
@@ -80,6 +82,9 @@ def _compile(node: Structural) -> _Node:
         found.items = _compile(node.items)
     if node.additional is not None and node.additional.has_rules:
         found.additional = _compile(node.additional)
+    below = filter(None, (*found.properties.values(), found.items, found.additional))
+    own = any(rule.uses_old for rule in found.rules)
+    found.has_transitions = own or any(child.has_transitions for child in below)
     return found
 
 
@@ -89,29 +94,29 @@ class _Run:
     budget: Meter
 
     def visit(self, new: Any, old: Any, node: _Node, path: str) -> None:
-        if new is None:
+        unchanged = old is not ABSENT and new == old
+        if new is None or (unchanged and not node.has_transitions):
             return
         if node.rules:
-            self.rules(new, old, node, path)
+            self.rules(new, old, node, path, unchanged)
         for item, before, child, place in _below(new, old, node, path):
             self.visit(item, before, child, place)
 
-    def rules(self, new: Any, old: Any, node: _Node, path: str) -> None:
+    def rules(self, new: Any, old: Any, node: _Node, path: str, unchanged: bool) -> None:
         """Evaluate a node's rules. Only transition rules apply to an unchanged value."""
-        unchanged = old is not ABSENT and new == old
+        rules = [rule for rule in node.rules if _applies(rule, old, unchanged)]
+        if not rules:
+            return
         value = value_of(new, node.structural)
-        before = ABSENT if old is ABSENT else value_of(old, node.structural)
-        for rule in node.rules:
-            transition = rule.uses_old
-            if unchanged and not transition:
-                continue
+        before = value if unchanged else ABSENT
+        if not unchanged and old is not ABSENT and any(rule.uses_old for rule in rules):
+            before = value_of(old, node.structural)
+        for rule in rules:
             variables = {"self": value}
             if rule.optional_old:
                 variables["oldSelf"] = NONE if before is ABSENT else OptionalValue(before, True)
             elif before is not ABSENT:
                 variables["oldSelf"] = before
-            elif transition:
-                continue
             self.rule(rule, variables, new, node.structural, path)
 
     def rule(
@@ -178,6 +183,10 @@ class _Run:
             self.errors.invalid(path, new, detail)
 
 
+def _applies(rule: Rule, old: Any, unchanged: bool) -> bool:
+    return (old is not ABSENT or rule.optional_old) if rule.uses_old else not unchanged
+
+
 def _place(path: str, below: str) -> str:
     return join(path, below) if below else path
 
@@ -195,11 +204,10 @@ def _below(new: Any, old: Any, node: _Node, path: str) -> Iterator[tuple[Any, An
         before = old if isinstance(old, dict) else {}
         for name, item in new.items():
             child = node.properties.get(name)
-            place = join(path, name)
-            if child is None and name not in node.structural.properties:
-                child, place = node.additional, f"{path}[{name}]"
             if child is not None:
-                yield item, before.get(name, ABSENT), child, place
+                yield item, before.get(name, ABSENT), child, join(path, name)
+            elif node.additional is not None and name not in node.structural.properties:
+                yield item, before.get(name, ABSENT), node.additional, f"{path}[{name}]"
     elif isinstance(new, list) and node.items is not None:
         known: dict[bytes, Any] = {}
         if node.structural.list_type == "map" and isinstance(old, list):

@@ -9,6 +9,8 @@ from cluster.machinery import limits, omitempty, schema, strict
 from cluster.machinery.meta import Object
 from cluster.machinery.structural.schema import ROOT_FIELDS, Structural, join
 
+_CONTAINERS = (dict, list)
+
 
 def unknown(obj: Object, structural: Structural) -> list[str]:
     """Paths of the fields that pruning would drop."""
@@ -29,27 +31,32 @@ class _Pruner:
     found: list[str] = field(default_factory=list)
 
     def walk(self, value: Any, node: Structural, path: str) -> None:
+        """Visit a value. Paths are built only if unknown fields are reported, not dropped."""
         if isinstance(value, dict):
             self._object(value, node, path)
         elif isinstance(value, list) and node.items is not None:
             for at, item in enumerate(value):
-                self.walk(item, node.items, f"{path}[{at}]")
+                if not isinstance(item, str):
+                    self.walk(item, node.items, "" if self.drop else f"{path}[{at}]")
 
     def _object(self, value: Object, node: Structural, path: str) -> None:
-        for name in list(value):
-            inner = join(path, name)
+        properties, additional, drop = node.properties, node.additional, self.drop
+        unknown = []
+        for name, item in value.items():
             if node.is_resource and name in ROOT_FIELDS:
                 if name == "metadata" and self.metadata and not node.root:
-                    self._metadata(value[name], inner)
+                    self._metadata(item, join(path, name))
+            elif child := properties.get(name) or additional:
+                if isinstance(item, _CONTAINERS):
+                    self.walk(item, child, "" if drop else join(path, name))
+            elif node.preserve or node.open:
                 continue
-            child = node.properties.get(name) or node.additional
-            if child is not None:
-                self.walk(value[name], child, inner)
-            elif not node.preserve and not node.open:
-                if len(self.found) < limits.MAX_CAUSES:
-                    self.found.append(inner)
-                if self.drop:
-                    del value[name]
+            elif drop:
+                unknown.append(name)
+            elif len(self.found) < limits.MAX_CAUSES:
+                self.found.append(join(path, name))
+        for name in unknown:
+            del value[name]
 
     def _metadata(self, value: Any, path: str) -> None:
         """The metadata of an embedded resource has the fields of every object's metadata."""

@@ -39,12 +39,8 @@ class Rule:
     message: Program | None
     field: str
     optional_old: bool
-
-    @property
-    def uses_old(self) -> bool:
-        """Whether this is a transition rule, which refers to `oldSelf`."""
-        programs = [self.program, *([self.message] if self.message is not None else [])]
-        return any(program.uses("oldSelf") for program in programs)
+    uses_old: bool
+    """Whether this is a transition rule, which refers to `oldSelf`."""
 
 
 def compile_rules(node: Structural) -> list[Rule]:
@@ -54,13 +50,16 @@ def compile_rules(node: Structural) -> list[Rule]:
 
 def _compile(raw: Raw, node: Structural) -> Rule:
     environment = _environment(raw, node)
-    message = raw.get("messageExpression")
+    program = environment.compile(raw["rule"])
+    source = raw.get("messageExpression")
+    message = environment.compile(source) if source else None
     return Rule(
         raw,
-        environment.compile(raw["rule"]),
-        environment.compile(message) if message else None,
+        program,
+        message,
         field_path(raw.get("fieldPath") or "", node) or "",
         bool(raw.get("optionalOldSelf")),
+        program.uses("oldSelf") or (message is not None and message.uses("oldSelf")),
     )
 
 

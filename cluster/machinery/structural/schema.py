@@ -1,8 +1,12 @@
-"""The parsed form of a structural schema."""
+"""The parsed form of a structural schema.
+
+Everything that depends only on the schema is computed once per node, so that a request visits only
+the values that have something to check, default or prune.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,7 +19,10 @@ MAX_PATH_CHARS = 1024
 """Paths appear only in messages. Without a limit, a long key is copied for every value below it."""
 
 ROOT_FIELDS = ("apiVersion", "kind", "metadata")
-"""Every resource has them, whether its schema says so or not."""
+"""Every resource has these fields, even if its schema does not declare them."""
+PYTHON_TYPES: dict[str, type] = {
+    "array": list, "boolean": bool, "integer": int, "number": float, "object": dict, "string": str,
+}  # fmt: skip
 
 
 @dataclass(slots=True)
@@ -33,6 +40,10 @@ class Structural:
     embedded: bool
     int_or_string: bool
     root: bool = False
+    is_resource: bool = False
+    """Whether objects here have apiVersion, kind and metadata."""
+    python_type: type | None = None
+    """Values of this class have the schema's type. Some values of other classes do too."""
     properties: dict[str, Structural] = field(default_factory=dict)
     items: Structural | None = None
     additional: Structural | None = None
@@ -41,21 +52,23 @@ class Structural:
     list_map_keys: tuple[str, ...] = ()
     rules: tuple[Raw, ...] = ()
     has_rules: bool = False
+    has_embedded: bool = False
     has_defaults: bool = False
+    defaulted: tuple[tuple[str, Structural], ...] = ()
+    """The properties that have a default at or below them."""
     default_bytes: int = 0
     """The share of `limits.MAX_OBJECT_BYTES` that one copy of the default uses."""
     growth: int = 0
     """An upper bound on the cost of defaulting one map or null at or below this node: bytes
     added plus properties visited."""
+    checks: Sequence[Any] | None = None
+    """The value validations that the node uses. `values` selects them on first use."""
+    cel_fields: Mapping[str, tuple[str, Structural]] | None = None
+    """The CEL name and the schema of each property. `cel_types` fills it in on first use."""
 
     @property
     def has_default(self) -> bool:
         return "default" in self.raw and self.raw["default"] is not None
-
-    @property
-    def is_resource(self) -> bool:
-        """Whether objects here have apiVersion, kind and metadata."""
-        return self.root or self.embedded
 
     def children(self) -> list[Structural]:
         """The schemas below."""
@@ -86,6 +99,10 @@ def parse(raw: Raw, root: bool = True) -> Structural:
         rules=tuple(raw.get("x-kubernetes-validations") or ()),
     )
     below = node.children()
+    node.is_resource = root or node.embedded
+    node.python_type = int if node.int_or_string else PYTHON_TYPES.get(node.type)
+    node.has_embedded = node.embedded or any(child.has_embedded for child in below)
+    node.defaulted = tuple(each for each in node.properties.items() if each[1].has_defaults)
     node.has_rules = bool(node.rules) or any(child.has_rules for child in below)
     node.has_defaults = node.has_default or any(child.has_defaults for child in below)
     if node.has_default:
@@ -114,4 +131,5 @@ def _filled_bytes(node: Structural) -> int:
 
 def join(path: str, name: str) -> str:
     """The field path of a child."""
-    return limits.shortened(f"{path}.{name}" if path else name, MAX_PATH_CHARS)
+    whole = f"{path}.{name}" if path else name
+    return whole if len(whole) <= MAX_PATH_CHARS else limits.shortened(whole, MAX_PATH_CHARS)

@@ -7,12 +7,14 @@ unchanged values are not validated again (ratcheting). Items of map lists are ma
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, NamedTuple
 
 import orjson
 
 from cluster.machinery import regex
+from cluster.machinery.codec import json_codec
 from cluster.machinery.structural import formats
 from cluster.machinery.structural.schema import Raw, Structural, join
 from cluster.machinery.validation.field import ErrorList
@@ -21,6 +23,15 @@ _NO_PATH = "<nil>"
 """The field that upstream reports for anyOf, oneOf and not."""
 ABSENT: Any = object()
 """There is no old value to compare with."""
+_CONTAINERS = (dict, list)
+
+
+class _Check(NamedTuple):
+    """A value validation, with the keywords that enable it and the classes that it applies to."""
+
+    keywords: frozenset[str]
+    classes: type | tuple[type, ...]
+    run: Callable[[Any, Raw, str, ErrorList], None]
 
 
 def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT) -> None:
@@ -32,20 +43,35 @@ def _structural(
     value: Any, node: Structural, path: str, errors: ErrorList, old: Any, keyed: str = ""
 ) -> None:
     """`keyed` is the path with map keys in brackets, if it has any. Duplicates are reported so."""
-    if old is not ABSENT and _same(old, value):
+    if old is not ABSENT and old == value and (json_codec.same(old, value) or _same(old, value)):
         return
-    if not _value(value, node.raw, path, errors, node):
+    if node.checks is None:
+        node.checks = _checks(node.raw)
+    if type(value) is not node.python_type and not _has_type(value, node.raw, path, errors):
         return
+    for _, classes, run in node.checks:
+        if isinstance(value, classes):
+            run(value, node.raw, path, errors)
     if isinstance(value, dict):
-        for name, item in value.items():
-            child = node.properties.get(name) or node.additional
-            if child is not None and not (node.root and name == "metadata"):
-                before = old.get(name, ABSENT) if isinstance(old, dict) else ABSENT
-                below = f"{keyed or path}[{name}]" if child is node.additional else ""
-                below = below or (keyed and f"{keyed}.{name}")
-                _structural(item, child, join(path, name), errors, before, below)
+        _fields(value, node, path, errors, old, keyed)
     elif isinstance(value, list):
         _list(value, node, path, errors, old, keyed)
+
+
+def _fields(
+    value: dict[str, Any], node: Structural, path: str, errors: ErrorList, old: Any, keyed: str
+) -> None:
+    properties, additional = node.properties, node.additional
+    for name, item in value.items():
+        child = properties.get(name) or additional
+        if child is None or (node.root and name == "metadata"):
+            continue
+        is_typed = type(item) is child.python_type
+        if is_typed and child.checks == () and not isinstance(item, _CONTAINERS):
+            continue
+        before = old.get(name, ABSENT) if isinstance(old, dict) else ABSENT
+        below = f"{keyed or path}[{name}]" if child is additional else keyed and f"{keyed}.{name}"
+        _structural(item, child, join(path, name), errors, before, below)
 
 
 def _list(
@@ -93,34 +119,22 @@ def _unique(value: list[Any], node: Structural, path: str, errors: ErrorList) ->
         seen.add(found)
 
 
-def _value(
-    value: Any, raw: Raw, path: str, errors: ErrorList, node: Structural | None = None
-) -> bool:
-    """Apply one node's value validations. Returns False if the type is wrong."""
+def _checks(raw: Raw) -> Sequence[_Check]:
+    """Select the value validations that a schema uses."""
+    return tuple(check for check in _CHECKS if not check.keywords.isdisjoint(raw))
+
+
+def _has_type(value: Any, raw: Raw, path: str, errors: ErrorList) -> bool:
+    """Check a value's type. Returns False if no further validation applies to the value."""
     int_or_string = bool(raw.get("x-kubernetes-int-or-string"))
     if value is None and (raw.get("nullable") or not (raw.get("type") or int_or_string)):
         return False
-    if not _type(value, raw, path, errors, int_or_string):
-        return False
-    _enum(value, raw, path, errors)
-    if isinstance(value, str):
-        _string(value, raw, path, errors)
-    elif isinstance(value, bool):
-        pass
-    elif isinstance(value, int | float):
-        _number(value, raw, path, errors)
-    elif isinstance(value, list):
-        _size(value, raw, path, errors, "Items", "items")
-    elif isinstance(value, dict):
-        _size(value, raw, path, errors, "Properties", "properties")
-        _required(value, raw, path, errors)
-        if raw.get("additionalProperties") is False:
-            _refuse_others(value, raw, path, errors)
-    _junctors(value, raw, path, errors)
-    return True
+    return _type(value, raw, path, errors, int_or_string)
 
 
 def _refuse_others(value: Mapping[str, Any], raw: Raw, path: str, errors: ErrorList) -> None:
+    if raw["additionalProperties"] is not False:
+        return
     for name in value.keys() - (raw.get("properties") or {}).keys():
         text = f"{join(path, name)} in body is a forbidden property"
         errors.invalid(path, name, text)
@@ -128,8 +142,11 @@ def _refuse_others(value: Mapping[str, Any], raw: Raw, path: str, errors: ErrorL
 
 def _nested(value: Any, raw: Raw, path: str, errors: ErrorList) -> None:
     """Validate against a schema inside a junctor, which has only value validations."""
-    if not _value(value, raw, path, errors):
+    if not _has_type(value, raw, path, errors):
         return
+    for _, classes, run in _checks(raw):
+        if isinstance(value, classes):
+            run(value, raw, path, errors)
     if isinstance(value, dict):
         additional = raw.get("additionalProperties")
         for name, item in value.items():
@@ -195,6 +212,8 @@ def _string(value: str, raw: Raw, path: str, errors: ErrorList) -> None:
 
 
 def _number(value: int | float, raw: Raw, path: str, errors: ErrorList) -> None:
+    if isinstance(value, bool):
+        return
     most, least = raw.get("maximum"), raw.get("minimum")
     if most is not None and (value >= most if raw.get("exclusiveMaximum") else value > most):
         than = "less than" if raw.get("exclusiveMaximum") else "less than or equal to"
@@ -283,3 +302,19 @@ def _same(a: Any, b: Any) -> bool:
     if isinstance(a, list) and isinstance(b, list):
         return len(a) == len(b) and all(map(_same, a, b))
     return bool(a == b)
+
+
+_CHECKS = tuple(
+    _Check(frozenset(keywords.split()), classes, run)
+    for keywords, classes, run in (
+        ("enum", object, _enum),
+        ("maxLength minLength pattern format", str, _string),
+        ("maximum minimum multipleOf format", (int, float), _number),
+        ("maxItems minItems", list, partial(_size, key="Items", word="items")),
+        ("maxProperties minProperties", dict, partial(_size, key="Properties", word="properties")),
+        ("required", dict, _required),
+        ("additionalProperties", dict, _refuse_others),
+        ("allOf anyOf oneOf not", object, _junctors),
+    )
+)
+"""All value validations, in the order in which their errors are reported."""
