@@ -47,6 +47,17 @@ def test_text_of_users_is_not_taken_for_a_placeholder_in_a_cached_row(text: str)
     assert json_codec.decode(row)["cells"] == ["x", text, "2m"]
 
 
+def test_a_cached_row_shows_the_right_age_on_both_sides_of_every_change() -> None:
+    resource = resources.find("v1/serviceaccounts")
+    obj = {"metadata": {"name": "x", "creationTimestamp": meta.format_time(NOW_S)}}
+    entry, printer = Entry("x", 1, json_codec.encode(obj), {}, {}), printing.printer(resource)
+    hours = [hour * 3600 for hour in (*range(1, 400), 365 * 48, 365 * 192)]
+    limits = sorted({*range(-3, 700), *range(720, 9 * 3600, 60), *hours})
+    for age_s in (*(limit + offset for limit in limits for offset in (-0.25, 0)), 5):
+        (row,) = table_rows.encode([entry], printer, NOW_S + age_s, "v1")
+        assert json_codec.decode(row)["cells"] == printer.row(obj, NOW_S + age_s)
+
+
 ROWS: list[tuple[str, dict[str, Any], str]] = [
     ("v1/replicationcontrollers",
      {"spec": {"replicas": 3, "selector": {"a": "b"}, "template": TEMPLATE},

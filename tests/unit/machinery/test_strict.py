@@ -55,6 +55,9 @@ def test_duplicate_keys_are_named_with_their_paths() -> None:
         b'{"a": {"b": 1, "b"\n:2}, "c": "\\":"}',
         b'{"a": [{"b": ":", "b": "x"}]}',
         b'{"a\\"": 1, "a\\"": 2}',
+        b'{"a": 1, "a": "\\u0022:"}',
+        b'{"a": 1, "a": "\\u003A"}',
+        b'{"a": ":", "a": 1}',
     ],
 )
 def test_duplicates_are_found_beside_what_the_text_was_decoded_to(body: bytes) -> None:
