@@ -6,6 +6,7 @@ the values that have something to check, default or prune.
 
 from __future__ import annotations
 
+import builtins
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -42,7 +43,7 @@ class Structural:
     root: bool = False
     is_resource: bool = False
     """Whether objects here have apiVersion, kind and metadata."""
-    python_type: type | None = None
+    python_type: builtins.type | None = None
     """Values of this class have the schema's type. Some values of other classes do too."""
     properties: dict[str, Structural] = field(default_factory=dict)
     items: Structural | None = None
