@@ -144,10 +144,10 @@ class Call:
     async def validate(self, operation: Operation, new: Object | None, old: Object | None) -> None:
         """Run validating admission on the final object, and add its warnings."""
         review = self._review(operation, new, old)
-        await self.context.admission.validate(review)
         if new and not self.target.subresource:
             for text in await offload.compute(warnings.of, new, old):
                 review.warn(text)
+        await self.context.admission.validate(review)
 
     async def update(self, change: Change, *, leaves_old: bool = False) -> Written:
         """Update the object or subresource that the path names."""

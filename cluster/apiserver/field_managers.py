@@ -52,7 +52,8 @@ def track(call: Call, new: Object, old: Object | None) -> None:
     Lists whose items lack keys cannot be tracked. Validation decides whether they are allowed.
     """
     try:
-        entries = apply.tracked(old, new, writer(call), call.served.versions)
+        sent = call.registry.strategy.as_sent(new)
+        entries = apply.tracked(old, sent, writer(call), call.served.versions)
     except ValueError:
         entries = [] if old is None else old["metadata"].get("managedFields") or []
     if entries:

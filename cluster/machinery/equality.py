@@ -27,7 +27,8 @@ def settle(obj: Object) -> None:
 def align(old: Object, new: Object) -> None:
     """Normalize `old` in place, and spell its quantities as `new` does.
 
-    Any remaining difference is a real change.
+    An empty list of `new`, such as a Role's `rules`, is present only if `old` has it too. Any
+    remaining difference is a real change.
     """
     if all(old.get(name) == new.get(name) for name in (old.keys() | new.keys()) - _APART):
         return
@@ -35,6 +36,11 @@ def align(old: Object, new: Object) -> None:
     type_name = schema.type_for(old["apiVersion"], old["kind"])
     if type_name is not None:
         amounts.respell(old, new, type_name)
+        for name in schema.definition(type_name).nullable:
+            if name in old and not old[name] and name not in new:
+                new[name] = []
+            elif name not in old and new.get(name) == []:
+                del new[name]
 
 
 def normal_template(template: Object) -> Object:

@@ -63,7 +63,8 @@ class TableKind:
             strict.drop_unknown(obj, self.merge_type)
         if nulls.contains_null(obj):
             nulls.resolve(obj, self.merge_type)
-            nulls.drop(obj)
+            if obj["kind"] == "CustomResourceDefinition":  # Parts of a schema have no table.
+                nulls.drop(obj)
         amounts.rewrite(obj, self.merge_type)
         amounts.unwrap(obj, self.merge_type)
         if obj.get("metadata") is None:

@@ -72,9 +72,12 @@ def _value(value: Any, type_: str) -> None:
         for item in value:
             _value(item, type_[2:])
     elif type_.startswith("{}") and isinstance(value, dict):
-        for key, item in value.items():
+        for key, item in list(value.items()):
             value[key] = _zero(type_[2:]) if item is None else item
-            _value(value[key], type_[2:])
+            if value[key] is None:
+                del value[key]
+            else:
+                _value(value[key], type_[2:])
     elif isinstance(value, dict):
         _struct(value, type_)
 

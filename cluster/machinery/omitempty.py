@@ -26,6 +26,11 @@ _NOT_FILLED = {
 }
 """Stored pod templates lack these fields. During a rolling upgrade, the controllers of an earlier
 release would take an added zero for a new template, and replace all pods."""
+_INVALID_IF_EMPTY = {
+    "k8s.io.api.autoscaling.v2.HPAScalingRules": "policies",
+    "k8s.io.api.core.v1.EphemeralContainer": "restartPolicyRules",
+}
+"""Upstream's validation rejects these lists if they are present but empty."""
 _ZEROS: dict[str, Any] = {
     "string": "", "boolean": False, "integer:int32": 0, "integer:int64": 0,
     schema.QUANTITY: "0", schema.INT_OR_STRING: 0,
@@ -51,7 +56,12 @@ def _struct(type_name: str) -> _Struct:
     fields = definition.fields
     # Upstream shows an empty list that is nullable as null. We keep those that clients rely on.
     lists = (n for n in definition.nullable if definition.gvks or n in definition.required)
-    kept = {*definition.written, *lists, *schema.pointers(type_name)}
+    kept = {
+        *definition.written,
+        *lists,
+        *schema.pointers(type_name),
+        _INVALID_IF_EMPTY.get(type_name),
+    }
     return _Struct(
         frozenset(
             name

@@ -65,5 +65,12 @@ def at(obj: Any, path: tuple[str, ...]) -> Any:
 
 
 def _selector_text(found: Any) -> str:
-    """Workloads keep a LabelSelector, custom resources its text."""
-    return str(selectors.from_object(found)) if isinstance(found, Mapping) else str(found or "")
+    """Format a workload's LabelSelector. A custom resource already has the text."""
+    if not isinstance(found, Mapping):
+        return str(found or "")
+    terms = [(key, f"{key}={value}") for key, value in (found.get("matchLabels") or {}).items()]
+    expressions = selectors.from_object({"matchExpressions": found.get("matchExpressions")})
+    for each in expressions.requirements:
+        listed = f"{each.key} {each.operator} ({','.join(sorted(each.values))})"
+        terms.append((each.key, listed if each.values else str(each)))
+    return ",".join(text for _, text in sorted(terms, key=lambda term: term[0]))

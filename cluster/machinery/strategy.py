@@ -56,6 +56,10 @@ class Strategy:
             return self.unowned_by_status
         return _STATUS if self.has_status and not subresource else frozenset()
 
+    def as_sent(self, obj: Object) -> Object:
+        """Return the object with the values that `prepare` adds and that its writer owns."""
+        return obj
+
     def prepare_create(self, obj: Object) -> None:
         """Prepare a client's object for storage."""
         if self.has_status:

@@ -427,10 +427,14 @@ class Registry:
         await self._assign(new, old, attempt)
         await offload.compute(apply.settle, new, old)
         name = old["metadata"]["name"]
+        held = self.strategy.claims(old)
         if subresource != "binding":
+            if self.strategy.assigns and not held:  # A first allocation precedes validation.
+                self._refuse_invalid(
+                    name, self._env.allocator.out_of_range(self.strategy.claims(new))
+                )
             updated = partial(self.strategy.validate_update, new, old, subresource)
             self._refuse_invalid(name, await offload.evaluate(updated))
-        held = self.strategy.claims(old)
         added = {k: v for k, v in self.strategy.claims(new).items() if k not in held}
         self._refuse_invalid(name, self._env.allocator.out_of_range(added))
         await validate(new, old)

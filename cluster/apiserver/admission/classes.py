@@ -87,19 +87,32 @@ def runtime_class(find: FindClass) -> Plugin:
         if name and found is None:
             text = f'pod rejected: RuntimeClass "{name}" not found'
             raise status.forbidden(review.resource, review.name, text)
-        _set_overhead(review, spec, ((found or {}).get("overhead") or {}).get("podFixed"))
+        if fixed := _overhead_of(found):
+            _set_overhead(review, spec, fixed)
         _set_scheduling(review, spec, (found or {}).get("scheduling") or {})
 
     return admit
 
 
-def _set_overhead(review: Review, spec: Object, fixed: Object | None) -> None:
+def undefined_overhead(find: FindClass) -> Plugin:
+    """Reject a pod that has an overhead although its RuntimeClass defines none."""
+
+    async def validate(review: Review) -> None:
+        spec = (review.creates("pods") or {}).get("spec") or {}
+        name = spec.get("runtimeClassName")
+        if spec.get("overhead") and not (name and _overhead_of(await find(name))):
+            text = "Pod Overhead set without corresponding RuntimeClass defined Overhead"
+            raise status.forbidden(review.resource, review.name, f"pod rejected: {text}")
+
+    return validate
+
+
+def _overhead_of(runtime: Object | None) -> Object | None:
+    return ((runtime or {}).get("overhead") or {}).get("podFixed")
+
+
+def _set_overhead(review: Review, spec: Object, fixed: Object) -> None:
     given = spec.get("overhead")
-    if given and not fixed:
-        text = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
-        raise status.forbidden(review.resource, review.name, text)
-    if not fixed:
-        return
     if given and {n: quantity.parse(a) for n, a in given.items()} != {
         n: quantity.parse(a) for n, a in fixed.items()
     }:

@@ -113,6 +113,7 @@ class AdmissionDependencies:
         return form or kinds.built_in(resource.api_version, resource.kind)
 
 
+_RUNTIMES = "node.k8s.io/v1/runtimeclasses"
 Named = tuple[str, Plugin]
 """A plugin without a name is a rule of its resource and cannot be disabled."""
 
@@ -160,6 +161,7 @@ def chain(
         ("PodNodeSelector", selectors.check),
         ("PodTolerationRestriction", tolerations.check),
         *_configured(dependencies, selection),
+        ("RuntimeClass", About(classes.undefined_overhead(dependencies.finder(_RUNTIMES)), "pods")),
         ("NodeDeclaredFeatureValidator", About(on_nodes.check_features, "pods")),
         ("PodResizeValidator", About(on_nodes.check_size, "pods")),
         *_validating(dependencies),
@@ -203,7 +205,7 @@ def _configured(dependencies: AdmissionDependencies, selection: Selection) -> li
 def _classes(dependencies: AdmissionDependencies) -> list[Named]:
     storage = "storage.k8s.io/v1/storageclasses"
     ingress = "networking.k8s.io/v1/ingressclasses"
-    runtime = dependencies.finder("node.k8s.io/v1/runtimeclasses")
+    runtime = dependencies.finder(_RUNTIMES)
     default_storage = classes.default_storage_class(lambda: dependencies.list(storage))
     default_ingress = classes.default_ingress_class(lambda: dependencies.list(ingress))
     protected = (plural for _, plural in storage_protection.FINALIZERS)

@@ -63,6 +63,20 @@ def labels_of_review(selector: Object) -> Labels:
     )
 
 
+def parse_errors(attributes: Object) -> str:
+    """Return the `evaluationError` for the parts of a review's selectors that were dropped."""
+    texts = []
+    parsers: dict[str, Callable[[Object], Sequence[object]]]
+    parsers = {"fieldSelector": fields_of_review, "labelSelector": labels_of_review}
+    for name, parse in parsers.items():
+        selector = attributes.get(name) or {}
+        used = len(parse(selector))
+        if used < (1 if selector.get("rawSelector") else len(selector.get("requirements") or ())):
+            extent = "partially ignored" if used else "ignored"
+            texts.append(f"spec.resourceAttributes.{name} {extent} due to parse error")
+    return "; ".join(texts)
+
+
 def for_review(selected_fields: Fields, selected_labels: Labels) -> dict[str, Any]:
     """Build the selector fields of a SubjectAccessReview's resourceAttributes."""
     by_field = [_shown(r.path, "In" if r.equal else "NotIn", [r.value]) for r in selected_fields]

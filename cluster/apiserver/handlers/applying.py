@@ -11,7 +11,7 @@ from cluster.apiserver.handlers.writing import place
 from cluster.apiserver.negotiation import YAML
 from cluster.http.messages import Request, Response
 from cluster.machinery import apply, equality, status
-from cluster.machinery.apply import ApplyConflict, Versions, Writer
+from cluster.machinery.apply import ApplyConflict, Versions, Writer, atomic_lists
 from cluster.machinery.codec import json_codec, yaml_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.kinds import Kind
@@ -210,6 +210,7 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
             kind = versions.type_of(config["apiVersion"], config["kind"])
             assert kind is not None
             raise ValueError(apply.undeclared(unknown, config, kind))
+        atomic_lists.check(config)
     except (bodies.Unfit, ValueError) as error:
         raise _untyped(call, error) from error
 

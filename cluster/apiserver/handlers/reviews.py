@@ -131,6 +131,8 @@ class Reviews:
         found: Object = {"allowed": decision.allowed}
         if decision.outcome == DENY:
             found["denied"] = True
+        if errors := selecting.parse_errors(asked.spec.get("resourceAttributes") or {}):
+            found["evaluationError"] = errors
         return found | ({"reason": decision.reason} if decision.reason else {})
 
     # -- what --------------------------------------------------------------------------------

@@ -16,6 +16,7 @@ from cluster.machinery.apply.manager import BEFORE_FIRST_APPLY
 from cluster.machinery.codec import json_codec
 from cluster.machinery.scale import API_VERSION, KIND, at
 from cluster.machinery.strategy import keep
+from cluster.machinery.validation import metadata
 from cluster.machinery.validation.field import ErrorList
 from cluster.storage import encoding, offload
 from cluster.storage.registry import Validator
@@ -58,7 +59,7 @@ async def _write(call: Call, wanted: Any) -> Response:
         if replicas == _UNSET:
             path = ".".join(call.served.scale.spec_replicas)
             raise status.bad_request(f'the spec replicas field ".{path}" cannot be empty')
-        _refuse_negative(call, scale)
+        _refuse_invalid(call, scale)
         old = await offload.compute(encoding.copied, obj)
         call.served.scale.set_replicas(obj, replicas)
         await offload.compute(_track, call, obj, old)
@@ -72,8 +73,11 @@ async def _write(call: Call, wanted: Any) -> Response:
     return await _written(call, change)
 
 
-def _refuse_negative(call: Call, scale: Object) -> None:
+def _refuse_invalid(call: Call, scale: Object) -> None:
     errors = ErrorList()
+    metadata.validate(scale, errors)
+    for index, name in enumerate(scale["metadata"].get("finalizers") or ()):
+        metadata.standard_finalizer(name, f"metadata.finalizers[{index}]", errors)
     errors.not_negative("spec.replicas", (scale.get("spec") or {}).get("replicas"))
     if errors and call.served.form is None:  # A custom resource's own validation reports it.
         raise status.invalid("Scale.autoscaling", call.target.name, errors)
@@ -128,7 +132,7 @@ async def _apply(call: Call) -> Response:
     async def change(obj: Object) -> Object:
         new = await offload.compute(_applied, call, obj, config, writer)
         scale = call.served.scale.scale_of(new, unset=0)
-        _refuse_negative(call, scale)
+        _refuse_invalid(call, scale)
         await call.admit("update", scale, call.served.scale.scale_of(obj, unset=0))
         call.served.scale.set_replicas(new, (scale.get("spec") or {}).get("replicas", 0))
         return new

@@ -40,7 +40,7 @@ def _filled(name: str) -> MapType:
         one = pending.pop()
         target, definition = _struct(one), tables.definition(one)
         target.zeros = omitempty.zeros(one) | dict.fromkeys(definition.nullable)
-        target.fields = {key: _field(field) for key, field in definition.fields.items()}
+        target.fields = {key: type_of_field(field) for key, field in definition.fields.items()}
         for field in definition.fields.values():
             inner = field.type.lstrip("[]{}")
             if inner not in seen and (found := tables.find(inner)) and not found.scalar:
@@ -49,7 +49,8 @@ def _filled(name: str) -> MapType:
     return _struct(name)
 
 
-def _field(field: tables.Field) -> Type:
+def type_of_field(field: tables.Field) -> Type:
+    """Return how a field merges. The structs below it may not be filled in yet."""
     if field.is_list:
         if field.list_type == "map":
             return ListType(_of(field.element), field.list_map_keys, _key_defaults(field))

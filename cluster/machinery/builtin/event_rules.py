@@ -58,7 +58,8 @@ def validate_new(event: Object, errors: ErrorList) -> None:
     """Validate a new events.k8s.io/v1 event, which must not use the legacy times and count."""
     validate(event, errors)
     core, name = _core(event), event["metadata"].get("name") or ""
-    errors.all_invalid("metadata.name", name, formats.subdomain(name))
+    if name:
+        errors.all_invalid("metadata.name", name, formats.subdomain(name))
     _series(core, errors)
     if not core.get("eventTime"):
         errors.required("eventTime")

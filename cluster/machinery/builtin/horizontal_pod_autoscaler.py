@@ -38,7 +38,7 @@ def _scaling_rules(rules: Object, policies: list[tuple[str, int]], window_s: int
     if window_s is not None:
         default(rules, "stabilizationWindowSeconds", window_s)
     listed = [{"type": type_, "value": value, "periodSeconds": 15} for type_, value in policies]
-    default_zero(rules, "policies", listed)
+    default_unset(rules, "policies", listed)
 
 
 def apply_old_defaults(obj: Object) -> None:

@@ -102,6 +102,11 @@ class JobStrategy(WorkloadStrategy):
     selectable = ("status.successful",)
     orphans = True
 
+    def as_sent(self, obj: Object) -> Object:
+        job = {**obj, "metadata": dict(obj["metadata"])}
+        _show_labels_of_pods(job)
+        return job
+
     def prepare_create(self, obj: Object) -> None:
         """Unless the selector is manual, select pods by the Job's UID."""
         super().prepare_create(obj)

@@ -12,7 +12,6 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 def apply_defaults(obj: Object) -> None:
     """Default the limit to the maximum, and the request to the limit or else the minimum."""
-    part(obj, "spec").setdefault("limits", [])
     for item in items(part(obj, "spec"), "limits"):
         if item.get("type") != "Container":
             continue

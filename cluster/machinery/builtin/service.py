@@ -151,13 +151,14 @@ class ServiceStrategy(Strategy):
             spec[_HEALTH_PORT] = int(pick(PORT_CLAIMS))
         if _wants_ip(spec):
             _assign_ips(spec, None if old is None else old["spec"], pick, families, errors)
-        else:
-            spec.pop("internalTrafficPolicy", None)
+        elif spec.get("internalTrafficPolicy") in service_rules.POLICIES:
+            del spec["internalTrafficPolicy"]  # Validation rejects any other value.
         if old is None and _may_have_ports(spec):
             _refuse_shared_ports(spec, errors)
         if _wants_ports(spec):
             for port in spec.get("ports") or ():
-                port["nodePort"] = port.get("nodePort") or _shared_port(spec, port, pick)
+                shared = _shared_port(spec, port) if old is None else None
+                port["nodePort"] = port.get("nodePort") or shared or int(pick(PORT_CLAIMS))
         return errors
 
 
@@ -231,13 +232,12 @@ def _refuse_shared_ports(spec: Object, errors: ErrorList) -> None:
             return
 
 
-def _shared_port(spec: Object, port: Object, pick: Pick) -> int:
-    """TCP and UDP of one port number share their node port, as upstream's allocator does."""
+def _shared_port(spec: Object, port: Object) -> int | None:
+    """Return the node port of another entry with this port number. Only new Services share one."""
     for other in spec["ports"]:
-        differs = other.get("protocol", "TCP") != port.get("protocol", "TCP")
-        if differs and other.get("port") == port.get("port") and other.get("nodePort"):
+        if other.get("port") == port.get("port") and other.get("nodePort"):
             return int(other["nodePort"])
-    return int(pick(PORT_CLAIMS))
+    return None
 
 
 def _keep_ports(spec: Object, before: Object) -> None:

@@ -11,7 +11,7 @@ from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object
 
 MAX_AFFINITY_S = 86400
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
-_POLICIES = ("Cluster", "Local")
+POLICIES = ("Cluster", "Local")
 _NEAR = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _HINTS, _MODE = (f"service.kubernetes.io/topology-{name}" for name in ("aware-hints", "mode"))
@@ -158,13 +158,13 @@ def _external_addresses(spec: Object, errors: ErrorList) -> None:
 def _traffic(spec: Object, errors: ErrorList) -> None:
     outside, path = spec.get("externalTrafficPolicy"), "spec.externalTrafficPolicy"
     if is_reachable(spec):
-        errors.one_of(path, outside, _POLICIES)
+        errors.one_of(path, outside, POLICIES)
     elif outside:
         errors.invalid(path, outside, "may only be set for externally-accessible services")
     _health_port(spec, errors)
     inside = spec.get("internalTrafficPolicy")
-    if inside and inside not in _POLICIES:
-        errors.not_supported("spec.internalTrafficPolicy", inside, _POLICIES)
+    if inside is not None and inside not in POLICIES:
+        errors.not_supported("spec.internalTrafficPolicy", inside, POLICIES)
     near = spec.get("trafficDistribution")
     if near is not None and near not in _NEAR:
         errors.not_supported("spec.trafficDistribution", near, _NEAR)

@@ -32,7 +32,8 @@ def apply_defaults(obj: Object) -> None:
 
 def validate_shared(spec: Object, errors: ErrorList) -> None:
     """Validate the match rules, parameters and variables that both kinds of policy have."""
-    errors.one_of("spec.failurePolicy", spec.get("failurePolicy"), FAILURE_POLICIES)
+    if (policy := spec.get("failurePolicy")) not in FAILURE_POLICIES:
+        errors.not_supported("spec.failurePolicy", policy, FAILURE_POLICIES)
     if spec.get("paramKind") is not None:
         _kind(spec["paramKind"], "spec.paramKind", errors)
     match = spec.get("matchConstraints")

@@ -19,6 +19,12 @@ COLUMN_FORMATS = ("byte", "date", "date-time", "double", "float", "int32", "int6
 REVIEW_VERSIONS = ("v1", "v1beta1")
 MAX_SELECTABLE = 8
 SELECTABLE_TYPES = ("string", "boolean", "integer")
+_ROOT_KEYWORDS = frozenset({
+    "description", "type", "format", "title", "maximum", "exclusiveMaximum", "minimum",
+    "exclusiveMinimum", "maxLength", "minLength", "pattern", "maxItems", "minItems", "uniqueItems",
+    "multipleOf", "required", "items", "properties", "externalDocs", "example",
+    "x-kubernetes-preserve-unknown-fields", "x-kubernetes-validations",
+})  # fmt: skip
 
 
 def validate(crd: Object, errors: ErrorList) -> None:
@@ -94,11 +100,10 @@ def _names(found: Object, path: str, errors: ErrorList) -> None:
 
 
 def _dns(path: str, value: Any, errors: ErrorList, required: bool = False) -> None:
-    if not value:
-        if required:
-            errors.required(path)
-        return
-    errors.all_invalid(path, value, formats.label_1035(value))
+    if required and not value:
+        errors.required(path)
+    else:
+        errors.all_invalid(path, value, formats.label_1035(value))
 
 
 # -- conversion --------------------------------------------------------------------------------
@@ -109,6 +114,9 @@ def _conversion(spec: Object, errors: ErrorList) -> None:
     found = spec.get("conversion") or {"strategy": "None"}
     path, webhook = "spec.conversion", found.get("webhook") or {}
     errors.one_of(f"{path}.strategy", found.get("strategy"), ("None", "Webhook"))
+    if spec.get("preserveUnknownFields") and found.get("strategy") != "None":
+        text = "must be None if spec.preserveUnknownFields is true"
+        errors.invalid(f"{path}.strategy", found.get("strategy") or "", text)
     client, at = webhook.get("clientConfig"), f"{path}.webhookClientConfig"
     if found.get("strategy") != "Webhook":
         text = "should not be set when strategy is not set to Webhook"
@@ -177,15 +185,27 @@ def _warning(version: Object, path: str, errors: ErrorList) -> None:
 def _schemas(versions: list[Object], errors: ErrorList) -> None:
     """Validate the schemas. As upstream, a schema that all versions share has a top-level path."""
     found = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
+    statuses = ["status" in definition.subresources(version) for version in versions]
     if found and found[0] is not None and all(each == found[0] for each in found):
+        if any(statuses):
+            _root_with_status(found[0], "spec.validation.openAPIV3Schema", errors)
         schema_rules(found[0], "spec.validation.openAPIV3Schema", errors)
         return
     for at, each in enumerate(found):
         path = f"spec.versions[{at}].schema.openAPIV3Schema"
         if each is None:
             errors.required(path)
-        else:
-            schema_rules(each, path, errors)
+            continue
+        if statuses[at]:
+            _root_with_status(each, path, errors)
+        schema_rules(each, path, errors)
+
+
+def _root_with_status(raw: Object, path: str, errors: ErrorList) -> None:
+    """Forbid root keywords that could not be checked when only the status is written."""
+    if refused := sorted(raw.keys() - _ROOT_KEYWORDS):
+        text = "not allowed at the root of the schema if the status subresource is enabled"
+        errors.invalid(path, refused, text)
 
 
 def schema_rules(raw: Mapping[str, Any], path: str, errors: ErrorList) -> None:
@@ -313,8 +333,9 @@ def validate_stored(crd: Object, errors: ErrorList) -> None:
     if not stored:
         errors.invalid("status.storedVersions", stored, "must have at least one stored version")
         return
-    for version in versions:
-        if version.get("storage") and version.get("name") not in stored:
+    for at, version in enumerate(versions):
+        is_stored = version.get("name") in stored and version.get("name") not in known[:at]
+        if version.get("storage") and not is_stored:
             text = f"must have the storage version {version.get('name')}"
             errors.invalid("status.storedVersions", stored, text)
     for at, name in enumerate(stored):

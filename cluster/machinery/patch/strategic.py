@@ -94,7 +94,7 @@ def _merge_entry(
 ) -> None:
     if value is None:
         original.pop(name, None)
-    elif name not in original and not order:
+    elif original.get(name, []) == [] and not order:  # Upstream stores no empty lists.
         original[name] = _without_directives(value)
     elif isinstance(value, list) and "merge" in field.patch_strategy.split(","):
         current = original.get(name)
@@ -103,8 +103,9 @@ def _merge_entry(
         )
     elif type(original.get(name)) is not type(value):
         original[name] = _without_directives(value)
-    elif isinstance(value, dict) and "replace" not in field.patch_strategy.split(","):
-        original[name] = _merge_map(original[name], value, field.type)
+    elif isinstance(value, dict):
+        is_replaced = "replace" in field.patch_strategy.split(",")
+        original[name] = value if is_replaced else _merge_map(original[name], value, field.type)
     else:
         original[name] = _without_directives(value, keep_nulls=True)
 
@@ -152,7 +153,7 @@ def _key_of(field: schema.Field) -> Callable[[Any], Any]:
     name = field.patch_merge_key
 
     def key(item: Any) -> Any:
-        if not isinstance(item, dict) or item.get(name) is None:
+        if not isinstance(item, dict) or name not in item:
             raise PatchError(f"map: {item} does not contain declared merge key: {name}")
         return item[name]
 
@@ -164,9 +165,10 @@ def _merge_keyed(
 ) -> list[Any]:
     """Merge a list of maps by its merge key."""
     plain, gone, replace = _split_directives(patch, field)
-    if replace:
-        return [_without_directives(item, keep_nulls=True) for item in plain]
     key = _key_of(field)
+    if replace:
+        items = [_without_directives(item, keep_nulls=True) for item in plain]
+        return interleave(items, items, order or (), lambda item: _key(item, field))
     if order is not None:
         _check_order([key(item) for item in plain], order, field)
     merged = [

@@ -33,15 +33,16 @@ def validate_embedded(value: Any, node: Structural, errors: ErrorList, path: str
 def validate_resource(value: dict[str, Any], path: str, errors: ErrorList) -> None:
     """Validate the apiVersion, kind and metadata of one resource."""
     for name, check in (("apiVersion", _group_version), ("kind", _kind)):
-        _type_name(value.get(name), join(path, name), check, errors)
+        if name in value:
+            _type_name(value[name], join(path, name), check, errors)
+        else:
+            errors.required(join(path, name))
     if value.get("metadata") is not None:
         _metadata(value["metadata"], join(path, "metadata"), errors)
 
 
 def _type_name(found: Any, path: str, check: Any, errors: ErrorList) -> None:
-    if found is None:
-        errors.required(path)
-    elif not isinstance(found, str):
+    if not isinstance(found, str):
         errors.invalid(path, found, "must be a string")
     elif not found:
         errors.invalid(path, found, "must not be empty")
@@ -65,7 +66,7 @@ def _metadata(found: Any, path: str, errors: ErrorList) -> None:
         return
     name, below = found.get("name") or "unnamed", ErrorList()
     errors.all_invalid(join(path, "name"), name, formats.path_segment(name))
-    metadata.validate({"metadata": found | {"name": "unnamed"}}, below)
+    metadata.validate_changed({"metadata": found | {"name": "unnamed"}}, below)
     errors.extend(
         type(cause)(cause.reason, cause.message, path + cause.field.removeprefix("metadata"))
         for cause in below

@@ -117,16 +117,16 @@ def _type(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
         )
     elif type_ and type_ not in TYPES:
         errors.not_supported(f"{path}.type", type_, TYPES)
-    if place.root:
-        if type_ != "object":
-            _root_type(type_, path, errors)
-        if raw.get("nullable"):
-            errors.forbidden(f"{path}.nullable", "nullable cannot be true at the root")
-        return
     free = any(
         raw.get(f"x-kubernetes-{name}")
         for name in ("int-or-string", "preserve-unknown-fields", "embedded-resource")
     )
+    if place.root:
+        if type_ != "object" and (type_ or not free):
+            _root_type(type_, path, errors)
+        if raw.get("nullable"):
+            errors.forbidden(f"{path}.nullable", "nullable cannot be true at the root")
+        return
     if not type_ and not free:
         errors.required(f"{path}.type", f"must not be empty for specified {place.level}")
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 from cluster.machinery.validation import containers
 from cluster.machinery.validation.field import ErrorList, Object
 
-_LISTS = ("ports", "resizePolicy", "restartPolicyRules")
-_PARTS = ("restartPolicy", "livenessProbe", "readinessProbe", "startupProbe", "lifecycle")
+_LISTS = ("ports", "resizePolicy")
+_PARTS = (
+    "restartPolicyRules", "restartPolicy", "livenessProbe", "readinessProbe", "startupProbe",
+    "lifecycle",
+)  # fmt: skip
 _REFUSED = "cannot be set for an Ephemeral Container"
 
 

@@ -18,9 +18,13 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
         errors.invalid("spec", kind, "Pod QOS Class may not change as a result of resizing")
     if not _is_supported(status):
         errors.forbidden("spec", "Pod running on node without support for resize")
-    _whole(after.get("resources"), before.get("resources"), errors)
+    whole, previous = after.get("resources"), before.get("resources")
+    if whole or previous:
+        _whole(whole, previous, errors)
     if all([_same_containers(part, after, before, errors) for part in _KINDS]):
         _containers(after, before, errors)
+    if not errors and not (whole or previous) and whole != previous:
+        errors.forbidden("spec", "only cpu and memory resources are mutable")
 
 
 def _is_supported(status: Object) -> bool:
@@ -33,7 +37,7 @@ def _is_supported(status: Object) -> bool:
 
 def _whole(new: Object | None, old: Object | None, errors: ErrorList) -> None:
     path = "spec.resources"
-    if old and not new:
+    if old is not None and new is None:
         errors.forbidden(path, "pod-level resources cannot be removed")
         return
     _none_removed(new or {}, old or {}, path, "pod-level resource", errors)

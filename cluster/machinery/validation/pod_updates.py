@@ -138,9 +138,10 @@ def _with_what_may_change(after: Object, before: Object) -> Object:
 
 def _fewer_gates(after: Object, before: Object, errors: ErrorList) -> None:
     known = [gate.get("name") for gate in before.get("schedulingGates") or ()]
-    for at, gate in enumerate(after.get("schedulingGates") or ()):
-        if gate.get("name") not in known:
-            detail = f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'"
+    gates = {gate.get("name"): at for at, gate in enumerate(after.get("schedulingGates") or ())}
+    for name, at in gates.items():
+        if name not in known:
+            detail = f"only deletion is allowed, but found new scheduling gate '{name}'"
             errors.forbidden(f"spec.schedulingGates[{at}].name", detail)
 
 
@@ -179,8 +180,10 @@ def _only_adds(new: Object, old: Object) -> bool:
 def _with_old_place(same: Object, before: Object) -> None:
     _put(same, "nodeSelector", before.get("nodeSelector"))
     affinity = dict(same.get("affinity") or {})
-    _put(affinity, "nodeAffinity", (before.get("affinity") or {}).get("nodeAffinity"))
-    _put(same, "affinity", affinity or before.get("affinity"))
+    nodes = (before.get("affinity") or {}).get("nodeAffinity")
+    if affinity.get("nodeAffinity") != nodes:
+        _put(affinity, "nodeAffinity", nodes)
+        _put(same, "affinity", affinity if affinity or "affinity" in before else None)
 
 
 def _put(spec: Object, name: str, value: object) -> None:

@@ -21,7 +21,7 @@
   verb: strategic-patch
   aspect: status
   place: 422, peer 500
-  peer: 500 .*(does not contain declared merge key|doesn't match \$setElementOrder|list element types).*
+  peer: 500 .*(does not contain declared merge key|doesn't match \$setElementOrder|list element types|expected a map\[string\]).*
 - name: zero values in pod templates
   aspect: object
   place: .*\.(resourceFieldRef\.divisor|iscsi\.lun|(httpHeaders|sysctls)\[\d+\]\.value)
@@ -86,7 +86,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)").*'
+  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d]", "value": null).*'
 - name: empty values
   aspect: managedFields
   ours: (alpha|beta|gamma) (Update|Apply) .*
@@ -142,10 +142,14 @@
   peer: "500 duplicate nodePort: .*"
 - name: defects of upstream
   kind: Service
-  subresource: status
   aspect: object
   place: spec\.internalTrafficPolicy
   ours: <absent>
+  stored: '.*"type": "ExternalName".*'
+- name: defects of upstream
+  kind: Service
+  aspect: managedFields
+  place: spec\.internalTrafficPolicy
   stored: '.*"type": "ExternalName".*'
 - name: defects of upstream
   kind: PersistentVolume|VolumeAttachment
@@ -206,3 +210,115 @@
   aspect: managedFields
   place: status\.currentMetrics|spec\.limits
   body: '.*: \[\].*'
+- name: empty values
+  aspect: managedFields
+  place: (.*\.)?(ports|endpoints|rules|drivers|topologyKeys|limits)
+  kind: EndpointSlice|(Cluster)?Role|CSINode|LimitRange
+  stored: '.*"(ports|endpoints|rules|drivers|topologyKeys|limits)": null.*'
+- name: empty values
+  kind: ResourceClaim(Template)?
+  aspect: managedFields
+  place: all
+  ours: <absent>
+  body: '.*"requests": \[\].*'
+- name: empty values
+  kind: ResourceSlice
+  aspect: managedFields
+  place: spec\.(devices|sharedCounters)
+  body: '.*: \[\].*'
+- name: empty values
+  aspect: cause|outcome
+  place: .*spec\.resources\.claims .*
+  peer: .*claims may not be set for Resources at pod-level.*
+  body: '.*claims"(, "value")?: \[\].*'
+- name: empty values
+  kind: Job
+  subresource: status
+  verb: apply
+  peer: '409 Apply failed with 1 conflict: .*\.status\.conditions'
+  stored: '.*"last(Probe|Transition)Time": null.*'
+- name: lists without keys
+  kind: Widget|Gadget
+  aspect: managedFields
+  place: all
+  peer: <absent>
+  body: '.*("finalizers"(, "value")?: \[("[^"]*"), \3\]|status"(, "value")?: ["\dt\[]).*'
+- name: lists without keys
+  kind: Widget|Gadget
+  verb: apply
+  peer: '500 \.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'
+- name: status of malformed patches
+  verb: apply
+  aspect: status
+  ours: 400 the name of the object .* was undeterminable.*
+  peer: "500 failed to create typed patch object .*"
+- name: status of malformed patches
+  kind: Gadget
+  aspect: cause|status
+  ours: '422 .*spec\.template\.metadata: Invalid value: .*cannot unmarshal.*'
+  peer: .*cannot unmarshal .* (ObjectMeta|v1\.ObjectMeta).*
+- name: ignored values
+  kind: Widget|Gadget
+  verb: apply
+  subresource: status
+  aspect: outcome
+  peer: '500 failed to create typed patch object \([^)]*\): \.spec[^:]*: expected .*'
+- name: ignored values
+  kind: DaemonSet
+  peer: '.*strconv\.ParseInt: parsing "[^"]*": (invalid syntax|value out of range)'
+  body: .*deprecated\.daemonset\.template\.generation.*
+- name: ignored values
+  kind: ValidatingAdmissionPolicy
+  subresource: status
+  place: status\.typeChecking\.expressionWarnings\[\d\]\.fieldRef .*
+  peer: .*invalid JSONPath.*
+- name: follow-up causes
+  kind: Widget|Gadget
+  aspect: cause
+  place: \S* FieldValue(NotSupported|Invalid) \(only peer\)
+  ours: .* in body must be of type (string|object).*
+  peer: '.*(Unsupported value: [^"]|must be an object for an array of list-type map).*'
+- name: follow-up causes
+  kind: CustomResourceDefinition
+  aspect: cause
+  place: \S*openAPIV3Schema\S* \S* \(only ours\)|\S*schema\.openAPIV3Schema FieldValueInvalid \(only peer\)
+  peer: .*( is not supported|must be true or undefined|items must be a schema object).*
+- name: follow-up causes
+  kind: Service
+  aspect: cause
+  place: spec\.clusterIPs\[1\] FieldValueInvalid \(only ours\)
+  ours: '.*spec\.clusterIPs\[1\]: Invalid value: "None".*'
+- name: defects of upstream
+  kind: Gadget
+  place: spec\.(ip|data) .*
+  ours: '.*spec\.(ip|data) in body must be of type string: "array".*'
+- name: defects of upstream
+  kind: Pod
+  aspect: object
+  place: status\.qosClass
+  verb: create|apply
+  stored: "null"
+  body: .*"qosClass".*
+- name: defects of upstream
+  kind: CronJob
+  subresource: status
+  aspect: outcome|cause
+  place: metadata\.finalizers\[\d\] (\(422, peer 200\)|FieldValueInvalid \(only ours\))
+- name: defects of upstream
+  kind: ResourceSlice
+  aspect: object
+  place: metadata\.generation
+  body: .*["/](ints|bools|strings|versions|nodeAllocatableResourceMappings)".*
+- name: OpenShift
+  kind: Pod
+  aspect: object
+  place: spec\.volumes\[\d\]\.projected\.sources
+  peer: .*"openshift-service-ca\.crt".*
+- name: empty values
+  kind: CSINode|LimitRange
+  aspect: write
+  stored: '.*"(drivers|limits)": null.*'
+  continues: true
+- name: ignored values
+  kind: CustomResourceDefinition
+  peer: .*unknown field "spec\.versions\[\d\]\.subresources\.status\..*

@@ -24,11 +24,14 @@ STRING, INTEGER = {"type": "string"}, {"type": "integer"}
 KINDS = {
     "Box": ("ex.test/v1", "boxes"),
     "ConfigMap": ("v1", "configmaps"),
+    "ControllerRevision": ("apps/v1", "controllerrevisions"),
     "CronJob": ("batch/v1", "cronjobs"),
     "Deployment": ("apps/v1", "deployments"),
     "EndpointSlice": ("discovery.k8s.io/v1", "endpointslices"),
+    "HorizontalPodAutoscaler": ("autoscaling/v2", "horizontalpodautoscalers"),
     "Job": ("batch/v1", "jobs"),
     "Lease": ("coordination.k8s.io/v1", "leases"),
+    "LimitRange": ("v1", "limitranges"),
     "Pod": ("v1", "pods"),
     "PodDisruptionBudget": ("policy/v1", "poddisruptionbudgets"),
     "ResourceClaim": ("resource.k8s.io/v1", "resourceclaims"),
@@ -71,6 +74,11 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningApi]:
         source=struct(a=STRING, b=STRING) | {"oneOf": [{"required": ["a"]}, {"required": ["b"]}]},
         groups={"type": "object", "additionalProperties": numbers},
         template=struct(metadata=struct(labels={"type": "object"})),
+        embedded={
+            "type": "object",
+            "x-kubernetes-embedded-resource": True,
+            "x-kubernetes-preserve-unknown-fields": True,
+        },
         free={"x-kubernetes-preserve-unknown-fields": True},
     )
     try:
@@ -332,3 +340,114 @@ def test_an_unrecognized_format_gets_a_warning(api: RunningApi) -> None:
 
 def test_a_list_of_custom_resources_has_an_empty_continue_token(api: RunningApi) -> None:
     assert api.json("GET", "/apis/ex.test/v1/boxes")[1]["metadata"]["continue"] == ""
+
+
+# -- empty lists and nulls -----------------------------------------------------------------------
+
+
+def test_an_empty_list_in_place_of_an_absent_one_is_no_change(api: RunningApi) -> None:
+    endpoints = Subject(api, "EndpointSlice").create(addressType="IPv4", endpoints=[])
+    endpoints.patch("merge", {"ports": [], "endpoints": None})
+    assert endpoints.body["metadata"]["generation"] == 1
+    assert "managedFields" not in Subject(api, "LimitRange").create(spec={}).body["metadata"]
+
+
+def test_an_empty_list_of_scaling_policies_is_invalid(api: RunningApi) -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}
+    spec = {"maxReplicas": 2, "scaleTargetRef": target, "behavior": {"scaleUp": {"policies": []}}}
+    scaler = Subject(api, "HorizontalPodAutoscaler").create(spec=spec)
+    assert scaler.causes == ["spec.behavior.scaleUp.policies FieldValueRequired"]
+
+
+def test_free_form_data_keeps_its_nulls(api: RunningApi) -> None:
+    revision = Subject(api, "ControllerRevision").create(data={"a": None}, revision=1)
+    assert revision.body["data"] == {"a": None}
+
+
+def test_a_null_merge_key_is_left_to_validation(api: RunningApi) -> None:
+    pod = Subject(api, "Pod").create(spec={"containers": CONTAINERS})
+    items = [{"name": None, "image": "a"}, {"name": "a", "$patch": "delete"}]
+    causes = pod.patch("strategic", {"spec": {"containers": items}}).causes
+    assert "spec.containers[0].name FieldValueRequired" in causes
+
+
+def test_directives_have_no_effect_in_a_value_that_is_replaced(api: RunningApi) -> None:
+    budget = Subject(api, "PodDisruptionBudget").create(spec={"selector": WORKLOAD["selector"]})
+    budget.patch("strategic", {"spec": {"selector": {"matchLabels": {"$patch": "replace"}}}})
+    assert set(budget.causes) == {"spec.selector.matchLabels FieldValueInvalid"}
+
+
+def test_an_apply_rejects_duplicates_inside_an_atomic_list(api: RunningApi) -> None:
+    endpoints = [{"addresses": ["192.0.2.1", "192.0.2.1"]}]
+    subject = Subject(api, "EndpointSlice").apply("one", addressType="IPv4", endpoints=endpoints)
+    assert (subject.code, "duplicate entries" in subject.body["message"]) == (400, True)
+
+
+def test_the_creator_of_a_job_owns_the_labels_of_its_template(api: RunningApi) -> None:
+    template = JOB["template"] | {"metadata": {"labels": {"a": "b"}}}
+    job = Subject(api, "Job").create(spec={"template": template})
+    assert ".metadata.labels.a" in job.owned("creator")
+    assert "job-name" in job.body["metadata"]["labels"]
+
+
+# -- single rules --------------------------------------------------------------------------------
+
+
+def test_an_external_name_service_has_no_invalid_traffic_policy(api: RunningApi) -> None:
+    spec = {"type": "ExternalName", "externalName": "a", "internalTrafficPolicy": "Near"}
+    service = Subject(api, "Service").create(spec=spec)
+    assert service.causes == ["spec.internalTrafficPolicy FieldValueNotSupported"]
+
+
+def test_entries_of_a_new_service_with_one_port_number_share_a_node_port(api: RunningApi) -> None:
+    ports = [{"name": name, "port": 1} for name in "ab"]
+    service = Subject(api, "Service").create(spec={"type": "NodePort", "ports": ports})
+    assert "spec.ports[1].nodePort FieldValueDuplicate" in service.causes
+
+
+def test_a_scale_has_a_sorted_selector_and_valid_metadata(api: RunningApi) -> None:
+    term = {"key": "A", "operator": "NotIn", "values": ["c"]}
+    spec = WORKLOAD | {"selector": {"matchLabels": {"a": "b"}, "matchExpressions": [term]}}
+    deployment = Subject(api, "Deployment").create(spec=spec)
+    assert deployment.patch("merge", {}, "/scale").body["status"]["selector"] == "A notin (c),a=b"
+    assert deployment.patch("merge", {"metadata": {"labels": {"": ""}}}, "/scale").code == 422
+
+
+def test_empty_structs_cannot_be_added_to_a_pod(api: RunningApi) -> None:
+    spec = {"containers": CONTAINERS, "schedulingGates": [{"name": "a"}]}
+    pod = Subject(api, "Pod").create(spec=spec)
+    assert pod.patch("merge", {"spec": {"affinity": {}}}).code == 422
+    assert pod.patch("merge", {"spec": {"resources": {}}}, "/resize").code == 422
+
+
+def test_the_overhead_of_a_pod_is_checked_after_its_validation(api: RunningApi) -> None:
+    pod, overhead = Subject(api, "Pod"), {"overhead": {"memory": "0.5"}}
+    assert pod.create(spec=overhead).code == 422
+    assert pod.create(spec=overhead | {"containers": CONTAINERS}).code == 403
+    assert "fractional byte value" in pod.warnings
+
+
+def test_an_access_review_names_a_selector_that_it_ignored(api: RunningApi) -> None:
+    review = {"spec": {"resourceAttributes": {"fieldSelector": {"rawSelector": "a"}}}}
+    _, body = api.json("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
+    assert body["status"]["evaluationError"].endswith("fieldSelector ignored due to parse error")
+
+
+def test_an_embedded_resource_may_have_any_name_prefix(api: RunningApi) -> None:
+    embedded = {"apiVersion": "v1", "kind": "Pod", "metadata": {"generateName": "-"}}
+    box = Subject(api, "Box").create(spec={"embedded": embedded})
+    assert box.code == 201
+
+
+@pytest.mark.parametrize(
+    ("root", "code"),
+    [
+        ({"x-kubernetes-preserve-unknown-fields": True}, 201),
+        (struct(spec=STRING) | {"anyOf": [{"required": ["spec"]}]}, 422),
+    ],
+)
+def test_the_root_of_a_schema_with_a_status(api: RunningApi, root: Object, code: int) -> None:
+    definition = box_definition("foxes")
+    for version in definition["spec"]["versions"]:
+        version["schema"] = {"openAPIV3Schema": root}
+    assert api.json("POST", f"{DEFINITIONS}?dryRun=All", definition)[0] == code
