@@ -9,7 +9,9 @@ from urllib.parse import urlencode
 from actors.seams import Seams
 from actors.tasks import wait_for
 from actors.tls import client_context
-from cluster.client.connection import Connection, ConnectionLost
+from cluster.http.client import connect, encode_request
+from cluster.http.client_connection import Connection, ConnectionLost
+from cluster.machinery.ip_families import host_port
 
 CONNECT_TIMEOUT_S = 10.0
 HEAD_TIMEOUT_S = 30.0
@@ -19,7 +21,7 @@ class KubeletError(Exception):
     """The kubelet was unreachable, or closed the connection before it had responded."""
 
 
-class Answer:
+class KubeletResponse:
     """A kubelet's response. Iterate over `chunks`, and always call `close`."""
 
     def __init__(self, status: int, connection: Connection) -> None:
@@ -32,7 +34,7 @@ class Answer:
             while piece := await self._connection.chunk():
                 yield piece
         except ConnectionLost:
-            raise KubeletError("the kubelet broke off its answer") from None
+            raise KubeletError("the kubelet closed the connection during its response") from None
 
     def close(self) -> None:
         self._connection.close()
@@ -45,35 +47,36 @@ class KubeletClient:
         self._seams = seams
         self.tls: ssl.SSLContext | None = client_context(tls) if tls else None
 
-    async def get(self, host: str, port: int, path: str, query: Mapping[str, str]) -> Answer:
+    async def get(
+        self, host: str, port: int, path: str, query: Mapping[str, str]
+    ) -> KubeletResponse:
         """Send a GET request and wait for the response headers."""
         target = f"{path}?{urlencode(query)}" if query else path
-        connection = await self._dial(host, port)
-        head = f"GET {target} HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n"
         try:
-            return Answer(await _status(connection, head), connection)
+            head = encode_request("GET", target, host_port(host, port), [("Connection", "close")])
+        except ValueError as error:
+            raise KubeletError(str(error)) from error
+        connection = await self._dial(host, port)
+        try:
+            return KubeletResponse(await _status(connection, head), connection)
         except BaseException:
             connection.close()
             raise
 
     async def _dial(self, host: str, port: int) -> Connection:
-        connecting = self._seams.network.connect(
-            host, port, Connection, tls=self.tls, server_name=host
-        )
+        connecting = connect(self._seams.network, host, port, self.tls)
         try:
-            _, connection = await wait_for(connecting, CONNECT_TIMEOUT_S)
+            return await wait_for(connecting, CONNECT_TIMEOUT_S)
         except (OSError, TimeoutError) as error:
             raise KubeletError(f"dial tcp {host}:{port}: {error or 'timed out'}") from error
-        assert isinstance(connection, Connection)
-        return connection
 
 
-async def _status(connection: Connection, request: str) -> int:
+async def _status(connection: Connection, request: bytes) -> int:
     try:
-        connection.send(request.encode())
+        connection.send(request)
         status, _ = await wait_for(connection.head(), HEAD_TIMEOUT_S)
     except TimeoutError:
-        raise KubeletError("the kubelet did not answer in time") from None
+        raise KubeletError("the kubelet did not respond in time") from None
     except ConnectionLost:
         raise KubeletError("the kubelet closed the connection") from None
     return status

@@ -15,7 +15,7 @@ from cryptography.exceptions import InvalidSignature
 
 from actors.seams import Seams
 from actors.tls import public_context
-from cluster.client.connection import Connection
+from cluster.http.client_connection import Connection
 
 if TYPE_CHECKING:
     from cluster.apiserver.webhooks import Endpoint

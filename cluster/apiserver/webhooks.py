@@ -17,8 +17,8 @@ from actors.tls import public_context
 from cluster.apiserver.tracing import context as tracing
 from cluster.apiserver.webhook_certificates import vouched_for
 from cluster.apiserver.webhook_identities import WebhookIdentities
-from cluster.client.connection import Connection, ConnectionLost
 from cluster.client.timeouts import timeout
+from cluster.http.client_connection import Connection, ConnectionLost
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import ssl
 from dataclasses import dataclass
-from urllib.parse import urlsplit
 
 from actors.seams import Seams
-from cluster.client.connection import Connection
 from cluster.client.errors import Closed, Unreachable
 from cluster.client.timeouts import timeout
+from cluster.http.client import Url, connect
+from cluster.http.client_connection import Connection
+from cluster.machinery.ip_families import host_port
 
 CONNECT_S = 3.0
 """Timeout for connecting, including the TLS handshake, before another server is tried."""
@@ -31,17 +32,13 @@ class Server:
 
     @property
     def place(self) -> str:
-        return f"{self.host}:{self.port}"
+        return host_port(self.host, self.port)
 
     @classmethod
     def parse(cls, url: str) -> Server:
         """Parse an http or https URL with a host. Raises ValueError otherwise."""
-        parts = urlsplit(url)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError(f"not an http(s) URL: {url!r}")
-        secure = parts.scheme == "https"
-        port = parts.port or (443 if secure else 80)
-        return cls(url, parts.hostname, port, secure)
+        parsed = Url.parse(url)
+        return cls(url, parsed.host, parsed.port, parsed.secure)
 
 
 class Pool:
@@ -146,14 +143,9 @@ class Pool:
         server = self.server
         try:
             async with timeout(self._seams.clock, self.connect_timeout_s):
-                _, connection = await self._seams.network.connect(
-                    server.host,
-                    server.port,
-                    Connection,
-                    tls=self._tls if server.secure else None,
-                    server_name=server.name or server.host,
+                tls = self._tls if server.secure else None
+                return await connect(
+                    self._seams.network, server.host, server.port, tls, server.name
                 )
         except (OSError, TimeoutError) as error:
             raise Unreachable(f"{server.url}: {str(error) or 'timed out'}") from error
-        assert isinstance(connection, Connection)
-        return connection

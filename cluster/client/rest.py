@@ -15,7 +15,8 @@ from cluster.client.errors import UnknownOutcome
 from cluster.client.paths import path, resource_of, with_query
 from cluster.client.request_metrics import RequestMetrics
 from cluster.client.term import Term
-from cluster.client.transport import Request, Response, Stream, Transport
+from cluster.client.transport import Request, Stream, Transport
+from cluster.http.client import Response
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
 from cluster.machinery.fencing import HEADER as FENCE

@@ -10,12 +10,13 @@ from typing import TypeVar
 
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.client.connection import Connection, ConnectionLost
 from cluster.client.errors import ClientError, Closed, UnknownOutcome, Unreachable
 from cluster.client.pool import CONNECT_S, Pool, Server
 from cluster.client.request_metrics import FAILED, RequestMetrics
 from cluster.client.term import Term
 from cluster.client.timeouts import timeout
+from cluster.http.client import Response, encode_request
+from cluster.http.client_connection import Connection, ConnectionLost
 
 T = TypeVar("T", "Response", "Stream")
 
@@ -27,15 +28,6 @@ PROBE = "/livez"
 PROBE_S = 2.0
 NOT_CARRIED_OUT = 408
 """The server closed the connection without processing the request (RFC 9110, 15.5.9)."""
-
-
-@dataclass(frozen=True)
-class Response:
-    """A complete response. Header names are in lower case."""
-
-    status: int
-    headers: dict[str, str]
-    body: bytes
 
 
 @dataclass(frozen=True)
@@ -53,16 +45,6 @@ class Request:
     def idempotent(self) -> bool:
         """Whether a retry is safe. PUT is excluded because it may conflict with itself."""
         return self.method in ("GET", "HEAD", "OPTIONS")
-
-    def encode(self, server: Server) -> bytes:
-        """Encode the request as HTTP/1.1. Raises ValueError for line breaks in the headers."""
-        lines = [f"{self.method} {self.target} HTTP/1.1", f"Host: {server.place}"]
-        lines += [f"{name}: {value}" for name, value in self.headers.items()]
-        if self.body or self.method not in ("GET", "HEAD"):
-            lines.append(f"Content-Length: {len(self.body)}")
-        if any("\r" in line or "\n" in line for line in lines):
-            raise ValueError("line break in a request header")
-        return "\r\n".join([*lines, "", ""]).encode("latin-1") + self.body
 
 
 class Stream:
@@ -220,7 +202,9 @@ class Transport:
     ) -> Stream:
         sent = False
         connection: Connection | None = None
-        data = request.encode(pool.server)
+        data = encode_request(
+            request.method, request.target, pool.server.place, request.headers.items(), request.body
+        )
         began_s = self._seams.clock.now()
         try:
             async with timeout(self._seams.clock, timeout_s):

@@ -1,4 +1,4 @@
-"""An asyncio HTTP/1.1 server with pipelining, streaming, size limits and timeouts.
+"""HTTP/1.1 on asyncio: a server (`listener`, `connection`) and a client (`client`).
 
 This package handles bytes on a connection. It knows nothing about API paths or objects.
 """

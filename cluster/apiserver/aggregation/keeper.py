@@ -182,7 +182,7 @@ class Keeper:
         assert reference is not None
         address = self._peers.services.pick(reference)
         url = f"https://{address[0]}:{address[1]}{service.root}"
-        message = messages.asking(service.root, self._peers.host(service))
+        message = messages.own_request(service.root, self._peers.host(service))
         try:
             status, _, body = await self._peers.ask(service, message, CHECK_TIMEOUT_S, address)
         except BackendError as error:

@@ -11,9 +11,9 @@ from actors.seams import Seams
 from actors.tls import public_context, unverified_context
 from cluster.apiserver.endpoints import Address
 from cluster.apiserver.proxying.answers import BackendError
-from cluster.client.connection import Connection, ConnectionLost
 from cluster.client.errors import Unreachable
 from cluster.client.pool import Pool, Server
+from cluster.http.client_connection import Connection, ConnectionLost
 from cluster.machinery.apiservices import ApiService
 
 REQUESTS, STREAMS = 256, 2048
@@ -32,10 +32,10 @@ class Exchange:
         self._pool = pool
         self._open = True
 
-    async def chunk(self) -> bytes:
-        """Return the next chunk of the body, or b"" at the end. Raises BackendError."""
+    async def body(self, size_bytes_max: int) -> bytes:
+        """Read the body, up to a limit. Raises BackendError."""
         try:
-            return await self.connection.chunk()
+            return await self.connection.body_prefix(size_bytes_max)
         except ConnectionLost as error:
             raise BackendError(f"the response was interrupted: {error}") from error
 

@@ -2,37 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from urllib.parse import quote
 
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.proxying import messages
+from cluster.http.client import Header, encode_request
 from cluster.http.messages import Request
-
-Header = tuple[str, str]
 
 AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
 """The identity for this server's own requests."""
 
 
-def asking(path: str, host: str) -> bytes:
+def own_request(path: str, host: str) -> bytes:
     """Build one of this server's own GET requests."""
-    headers = [("Host", host), ("Accept", "application/json"), *identity(AGGREGATOR)]
-    return encode("GET", path, headers)
+    headers = [("Accept", "application/json"), *identity(AGGREGATOR)]
+    return encode_request("GET", path, host, headers)
 
 
-def encode(method: str, target: str, headers: Sequence[Header], body: bytes = b"") -> bytes:
-    """Encode an HTTP/1.1 request. Line breaks in header values become spaces."""
-    sent = list(headers)
-    if body or method not in ("GET", "HEAD", "DELETE"):
-        sent.append(("Content-Length", str(len(body))))
-    lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {_line(text)}" for name, text in sent)]
-    return "\r\n".join([*lines, "", ""]).encode() + body
-
-
-def forwarded(request: Request, user: User, host: str) -> list[Header]:
-    """Return the headers of a request that is forwarded for a user."""
-    return [*messages.request_headers(request, host).items(), *identity(user)]
+def forwarded_request(request: Request, user: User, host: str) -> bytes:
+    """Build the request that is forwarded for a user."""
+    headers = list(messages.request_headers(request).items())
+    headers += [(name, _one_line(value)) for name, value in identity(user)]
+    target = request.raw_path + (f"?{request.raw_query}" if request.raw_query else "")
+    return encode_request(request.method, target, host, headers, request.body)
 
 
 def identity(user: User) -> Iterator[Header]:
@@ -47,5 +40,6 @@ def identity(user: User) -> Iterator[Header]:
             yield f"X-Remote-Extra-{quote(key, safe='')}", value
 
 
-def _line(text: str) -> str:
+def _one_line(text: str) -> str:
+    """Replace line breaks, which a user's name or groups may contain."""
     return text.replace("\r", " ").replace("\n", " ")

@@ -12,7 +12,7 @@ from cluster.client.timeouts import timeout
 from cluster.machinery.apiservices import ApiService
 from cluster.machinery.apiservices.service import ServiceReference
 
-MAX_ANSWER_BYTES = 32 << 20
+MAX_RESPONSE_BYTES = 32 << 20
 
 
 class Peers:
@@ -48,12 +48,7 @@ class Peers:
         async with timeout(self._seams.clock, timeout_s):
             exchange = await self.exchange(service, message, repeatable=True, address=address)
             try:
-                body = b""
-                while piece := await exchange.chunk():
-                    body += piece
-                    if len(body) > MAX_ANSWER_BYTES:
-                        break
-                return exchange.status, exchange.headers, body
+                return exchange.status, exchange.headers, await exchange.body(MAX_RESPONSE_BYTES)
             finally:
                 exchange.close()
 

@@ -44,9 +44,7 @@ class Proxy:
     async def _send(
         self, request: Request, service: ApiService, user: User, long: bool
     ) -> Exchange:
-        headers = messages.forwarded(request, user, self._peers.host(service))
-        target = request.raw_path + (f"?{request.raw_query}" if request.raw_query else "")
-        message = messages.encode(request.method, target, headers, request.body)
+        message = messages.forwarded_request(request, user, self._peers.host(service))
         repeatable = request.method in REPEATABLE
         return await self._peers.exchange(service, message, long=long, repeatable=repeatable)
 

@@ -121,6 +121,6 @@ class RemoteSchemas:
         server.v2 = json_codec.encode(part)
 
     async def _get(self, service: ApiService, path: str) -> tuple[int, bytes]:
-        message = messages.asking(path, self._peers.host(service))
+        message = messages.own_request(path, self._peers.host(service))
         status, _, body = await self._peers.ask(service, message, TIMEOUT_S)
         return status, body

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from cluster.apiserver.proxying import messages, pages
-from cluster.client.connection import SWITCHING, Connection, ConnectionLost
+from cluster.http.client_connection import SWITCHING, Connection, ConnectionLost
 from cluster.http.messages import Request, Response
 from cluster.streaming.link import relay
 

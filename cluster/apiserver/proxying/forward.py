@@ -12,8 +12,9 @@ from actors.seams import Seams
 from actors.tasks import alongside
 from cluster.apiserver.proxying import messages
 from cluster.apiserver.proxying.answers import BackendError, pass_on
-from cluster.client.connection import Connection, ConnectionLost
 from cluster.client.timeouts import timeout
+from cluster.http.client import connect, encode_request
+from cluster.http.client_connection import Connection, ConnectionLost
 from cluster.http.messages import Request, Response, chunk
 from cluster.streaming.incoming import Incoming
 
@@ -53,37 +54,32 @@ async def forward(seams: Seams, request: Request, backend: Backend, target: str)
 
 
 async def _dial(seams: Seams, backend: Backend) -> Connection:
-    connecting = seams.network.connect(
-        backend.host, backend.port, Connection, tls=backend.tls, server_name=backend.host
-    )
+    connecting = connect(seams.network, backend.host, backend.port, backend.tls)
     try:
         async with timeout(seams.clock, CONNECT_TIMEOUT_S):
-            _, connection = await connecting
+            return await connecting
     except TimeoutError:
         raise BackendError(f"dial tcp {backend.address}: i/o timeout") from None
     except ConnectionRefusedError as error:
         raise BackendError(f"dial tcp {backend.address}: connect: connection refused") from error
     except OSError as error:
         raise BackendError(f"dial tcp {backend.address}: {error}") from error
-    assert isinstance(connection, Connection)
-    return connection
 
 
 def _send(
     request: Request, connection: Connection, backend: Backend, target: str
 ) -> list[Coroutine[Any, Any, None]]:
     """Send the request. Return a coroutine that forwards the body, if the body is streamed."""
-    headers = messages.request_headers(request, backend.address)
+    headers = messages.request_headers(request)
     body = request.body_stream
     length = request.headers.get("content-length", "")
     if body is not None:
         headers |= {"content-length": length} if length else {"transfer-encoding": "chunked"}
-    elif request.body or request.method not in ("GET", "HEAD", "OPTIONS"):
-        headers["content-length"] = str(len(request.body))
+    whole_body = request.body if body is None else None
     try:
-        sent = messages.encode_request(request.method, target, headers)
-        connection.send(sent + request.body)
-    except ConnectionLost as error:
+        sent = encode_request(request.method, target, backend.address, headers.items(), whole_body)
+        connection.send(sent)
+    except (ConnectionLost, ValueError) as error:
         raise BackendError(str(error)) from error
     return [] if body is None else [_send_body(body, connection, chunked=not length)]
 
@@ -110,7 +106,7 @@ async def _head(
     async with alongside(connection.head()) as [answer], alongside(*limits) as over:
         await asyncio.wait([answer, *over, *left], return_when=asyncio.FIRST_COMPLETED)
         if not answer.done():
-            raise BackendError("no answer in time")
+            raise BackendError("the backend did not respond in time")
         try:
             head: tuple[int, dict[str, str]] = answer.result()
         except ConnectionLost as error:

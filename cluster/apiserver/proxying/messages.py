@@ -17,7 +17,7 @@ _CORS = frozenset(
 )  # fmt: skip
 """A backend's CORS policy must not apply to the API server's origin."""
 _OURS = frozenset({"host", "content-length", "authorization", "expect"})
-_SPOKEN_FOR = ("x-remote-", "impersonate-", "x-forwarded-")
+_IDENTITY_PREFIXES = ("x-remote-", "impersonate-", "x-forwarded-")
 """Identity headers, which are not forwarded to backends."""
 
 
@@ -27,12 +27,12 @@ def upgrade_of(headers: Mapping[str, str]) -> str:
     return headers.get("upgrade", "") if "upgrade" in connection else ""
 
 
-def request_headers(request: Request, host: str) -> dict[str, str]:
-    """Return the headers to forward. The caller adds the length."""
+def request_headers(request: Request) -> dict[str, str]:
+    """Return the headers to forward. The caller adds the host and the length."""
     kept = {
         name: text
         for name, text in request.headers.items()
-        if name not in HOP_BY_HOP | _OURS and not name.startswith(_SPOKEN_FOR)
+        if name not in HOP_BY_HOP | _OURS and not name.startswith(_IDENTITY_PREFIXES)
     }
     before = request.headers.get("x-forwarded-for", "")
     chain = ", ".join(filter(None, (before, request.peer_address)))
@@ -42,14 +42,7 @@ def request_headers(request: Request, host: str) -> dict[str, str]:
     upgrade = upgrade_of(request.headers)
     if upgrade:
         kept |= {"connection": "Upgrade", "upgrade": upgrade}
-    return {"host": host, **{name: text for name, text in kept.items() if text}}
-
-
-def encode_request(method: str, target: str, headers: Mapping[str, str]) -> bytes:
-    """Encode the request head. Line breaks in values become spaces to prevent header injection."""
-    lines = [f"{method} {target} HTTP/1.1"]
-    lines += [f"{n}: {v}".replace("\r", " ").replace("\n", " ") for n, v in headers.items()]
-    return ("\r\n".join(lines) + "\r\n\r\n").encode("utf-8", "replace")
+    return {name: text for name, text in kept.items() if text}
 
 
 def answer_headers(headers: Mapping[str, str], prefix: str, host: str) -> dict[str, str]:

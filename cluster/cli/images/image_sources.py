@@ -27,8 +27,8 @@ def save(kind: str, name: str, file: IO[bytes]) -> None:
 async def _from_docker(name: str, file: IO[bytes]) -> None:
     engine = Engine(_docker_socket())
     try:
-        async with engine.open("GET", "/images/get", {"names": tagged(name)}) as answer:
-            async for piece in answer.pieces():
+        async with engine.open("GET", "/images/get", {"names": tagged(name)}) as response:
+            while piece := await response.chunk():
                 file.write(piece)
     except EngineError as error:
         if not error.is_unknown_id:

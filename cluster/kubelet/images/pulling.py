@@ -48,7 +48,7 @@ class Puller:
         async for client in self._clients(name, credentials):
             try:
                 return await self._pull_from(client, name)
-            except (RegistryError, http.Unanswered, BadImage, OSError) as error:
+            except (RegistryError, http.RequestFailed, BadImage, OSError) as error:
                 failures.append(error)
         causes = "; ".join(map(str, failures))
         if not all(isinstance(error, http.Unreachable) for error in failures):

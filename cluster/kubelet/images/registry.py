@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from actors.seams import Seams
 from cluster.kubelet.images import challenge, documents, http
 from cluster.kubelet.images.documents import Descriptor
-from cluster.kubelet.images.http import Answer, Unanswered
+from cluster.kubelet.images.http import RequestFailed, StreamedResponse
 from cluster.kubelet.images.names import Reference, is_digest
 from cluster.kubelet.images.retries import RETRIES, delay_s
 from cluster.kubelet.images.settings import Endpoint
@@ -63,9 +63,9 @@ class RepositoryClient:
 
     async def _manifest(self, wanted: str) -> tuple[Descriptor, bytes]:
         target = f"{self._base}/manifests/{wanted}"
-        async with self._get(target, {"accept": _ACCEPT}) as answer:
-            data = await answer.body(documents.DOCUMENT_SIZE_BYTES_MAX)
-            kind = answer.headers.get("content-type", "").partition(";")[0].strip()
+        async with self._get(target, {"accept": _ACCEPT}) as response:
+            data = await response.body(documents.DOCUMENT_SIZE_BYTES_MAX)
+            kind = response.headers.get("content-type", "").partition(";")[0].strip()
         digest = documents.digest_of(data)
         if is_digest(wanted) and digest != wanted:
             raise RegistryError(f"the manifest {wanted} came with digest {digest}")
@@ -84,7 +84,7 @@ class RepositoryClient:
                 try:
                     await self._append(blob, part)
                     break
-                except Unanswered as error:
+                except RequestFailed as error:
                     if not left:
                         raise RegistryError(f"blob {blob.digest}: {error}") from None
             await asyncio.to_thread(store.finish_part, blob)
@@ -102,10 +102,10 @@ class RepositoryClient:
         if have >= blob.size_bytes:
             return
         headers = {"range": f"bytes={have}-"} if have else {}
-        async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as answer:
-            if answer.status == 200 and have:  # The registry ignored the Range header.
+        async with self._get(f"{self._base}/blobs/{blob.digest}", headers) as response:
+            if response.status == 200 and have:  # The registry ignored the Range header.
                 have = part.truncate(0)
-            async for chunk in answer.chunks():
+            async for chunk in response.chunks():
                 have += len(chunk)
                 if have > blob.size_bytes:
                     part.truncate(0)
@@ -113,33 +113,35 @@ class RepositoryClient:
                 part.write(chunk)
         part.flush()
         if have < blob.size_bytes:
-            raise Unanswered("the blob is shorter than announced")
+            raise RequestFailed("the blob is shorter than announced")
 
     @property
     def _base(self) -> str:
         return f"{self._at.path}/v2/{self._name.repository}"
 
     @contextlib.asynccontextmanager
-    async def _get(self, target: str, headers: Mapping[str, str]) -> AsyncIterator[Answer]:
+    async def _get(
+        self, target: str, headers: Mapping[str, str]
+    ) -> AsyncIterator[StreamedResponse]:
         """Yield a successful response, retrying once with credentials if challenged."""
         for is_last in (False, True):
             sent = dict(headers)
             if self._authorization:
                 sent["authorization"] = self._authorization
-            async with self._request(self._at, target, sent) as answer:
-                if answer.status in (200, 206):
-                    yield answer
+            async with self._request(self._at, target, sent) as response:
+                if response.status in (200, 206):
+                    yield response
                     return
-                if answer.status == 401 and not is_last and not answer.redirected:
-                    asked = challenge.parse(answer.headers.get("www-authenticate", ""))
+                if response.status == 401 and not is_last and not response.redirected:
+                    asked = challenge.parse(response.headers.get("www-authenticate", ""))
                 else:
-                    raise await self._error(answer)
+                    raise await self._error(response)
             self._authorization = await self._answer(asked)
 
     @contextlib.asynccontextmanager
     async def _request(
         self, at: Endpoint, target: str, headers: Mapping[str, str]
-    ) -> AsyncIterator[Answer]:
+    ) -> AsyncIterator[StreamedResponse]:
         """Send a GET request, and repeat it while the server is throttling or failing."""
         clock = self._seams.clock
         for attempt in range(self._retries + 1):
@@ -178,16 +180,16 @@ class RepositoryClient:
                 raise await self._error(got)
             return await got.body(_TOKEN_SIZE_BYTES_MAX)
 
-    async def _error(self, answer: Answer) -> RegistryError:
+    async def _error(self, response: StreamedResponse) -> RegistryError:
         """Build an error in the wording of upstream's runtimes, which tools match."""
         said = ""
-        with contextlib.suppress(Unanswered):
-            said = _message(await answer.body(_ERROR_SIZE_BYTES_MAX))
-        if answer.status == 404:
+        with contextlib.suppress(RequestFailed):
+            said = _message(await response.body(_ERROR_SIZE_BYTES_MAX))
+        if response.status == 404:
             return RegistryError(f"{self._name}: not found")
-        if answer.status in (401, 403):
-            return self._denied(said or f"the registry returned {answer.status}")
-        text = f"{self._at.authority} returned {answer.status}"
+        if response.status in (401, 403):
+            return self._denied(said or f"the registry returned {response.status}")
+        text = f"{self._at.authority} returned {response.status}"
         return RegistryError(f"{text}: {said}" if said else text)
 
     def _denied(self, why: str) -> RegistryError:

@@ -11,10 +11,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from actors.seams import Clock, Network
-from cluster.kubelet.probing import http_probe
+from cluster.http.client import Url, fetch
 
 log = logging.getLogger(__name__)
 
+_RESPONSE_SIZE_BYTES_MAX = 10 * 1024
 _RETRY_MAX_S, _TIMEOUT_S = 60.0, 30.0
 _PASSING = frozenset({408, 429})
 """The client errors that are worth retrying."""
@@ -66,21 +67,19 @@ class Sender:
 
     async def post(self, body: bytes, headers: Mapping[str, str]) -> None:
         """Post a body. Raises PostRejected, or OSError or TimeoutError (outcome unknown)."""
-        url = urlsplit(self._target.url)
-        assert url.hostname is not None
-        secure = url.scheme == "https"
+        sent = {"user-agent": "raykube", "accept": "*/*", **headers, **self._target.headers}
         async with asyncio.timeout(_TIMEOUT_S):
-            status, _, text = await http_probe.request(
+            response = await fetch(
                 self._network,
-                url.hostname,
-                *http_probe.port_and_path(url),
+                Url.parse(self._target.url),
                 method="POST",
+                headers=sent.items(),
                 body=body,
-                headers={"user-agent": "raykube", **headers, **self._target.headers}.items(),
-                tls=self._tls if secure else None,
+                tls=self._tls,
+                keep_bytes=_RESPONSE_SIZE_BYTES_MAX,
             )
-        if not 200 <= status < 300:
-            raise PostRejected(self._target.url, status, text)
+        if not 200 <= response.status < 300:
+            raise PostRejected(self._target.url, response.status, response.body)
 
 
 async def repeat(clock: Clock, ship: Callable[[], Awaitable[bool]], period_s: float) -> None:

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 from actors.seams import system_seams
-from cluster.kubelet.probing import http_probe
+from cluster.http.client import Url, fetch
 
 HOST = "127.77.9.1"
 
@@ -67,8 +67,8 @@ class Collector:
 
     async def _get(self, path):
         network = system_seams().network
-        status, _, body = await http_probe.request(network, HOST, self.port, path)
-        return status, body
+        response = await fetch(network, Url(False, HOST, self.port, path), keep_bytes=1 << 20)
+        return response.status, response.body
 
 
 class Prometheus(Collector):

@@ -8,7 +8,7 @@ from pathlib import Path
 import yaml
 
 from actors import tls
-from cluster.kubelet.probing import http_probe
+from cluster.http.client import Url, fetch
 
 sys.path.insert(0, str(Path(__file__).parent))
 from collectors import Prometheus, VictoriaMetrics
@@ -101,10 +101,9 @@ def test_a_kubelet_takes_tokens_that_are_known_and_allowed(control_plane):
                 host, _, port = started.address.rpartition(":")
                 given = {"authorization": f"Bearer {token}"} if token else {}
                 network = plane.seams.network
-                status, _, _ = await http_probe.request(
-                    network, host, int(port), page, headers=given.items(), tls=context
-                )
-                return status
+                url = Url(True, host, int(port), page)
+                sent = fetch(network, url, headers=given.items(), tls=context, keep_bytes=0)
+                return (await sent).status
 
             known = Path(path).read_text()
             assert await asked("/metrics", known) == 200

@@ -21,11 +21,12 @@ def test_credentials_and_claims_of_the_client_stay_here() -> None:
         authorization="Bearer x", x_remote_user="god", x_remote_extra_a="b", impersonate_user="me",
         connection="close", accept="application/json",
     )  # fmt: skip
-    sent = {name.lower() for name, _ in messages.forwarded(given, User("ann"), "h")}
+    _, *lines = messages.forwarded_request(given, User("ann"), "h").decode().splitlines()
+    sent = {line.partition(":")[0].lower() for line in lines}
     assert "accept" in sent
     kept = {"authorization", "impersonate-user", "x-remote-extra-a", "connection"}
     assert not kept & sent
-    assert ("X-Remote-User", "ann") in messages.forwarded(given, User("ann"), "h")
+    assert {"X-Remote-User: ann", "Host: h"} <= set(lines)
 
 
 def test_everything_that_is_known_of_the_user_is_told() -> None:
@@ -41,8 +42,8 @@ def test_everything_that_is_known_of_the_user_is_told() -> None:
 
 
 def test_a_line_break_in_a_name_does_not_make_a_header() -> None:
-    headers = list(messages.identity(User("ann\r\nX-Remote-Group: system:masters")))
-    sent = messages.encode("GET", "/", headers)
+    user = User("ann\r\nX-Remote-Group: system:masters")
+    sent = messages.forwarded_request(request(), user, "h")
     assert b"\r\nX-Remote-Group" not in sent
 
 

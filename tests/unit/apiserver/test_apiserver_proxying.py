@@ -77,9 +77,8 @@ def test_who_asks_is_not_told_to_backends() -> None:
         "accept": "text/html",
         "host": "api:6443",
     }
-    kept = messages.request_headers(request(headers=sent), "127.5.0.2:80")
+    kept = messages.request_headers(request(headers=sent))
     assert kept == {
-        "host": "127.5.0.2:80",
         "accept": "text/html",
         "x-forwarded-for": "9.9.9.9, 10.1.1.1",
         "x-forwarded-host": "api:6443",

@@ -24,10 +24,11 @@ from cluster.kubelet.runtimes.base import (
 from cluster.kubelet.runtimes.choice import make
 from cluster.kubelet.runtimes.cri import messages
 from cluster.kubelet.runtimes.cri import protocol_pb2 as pb
-from cluster.kubelet.runtimes.cri.streaming import Begun, RemoteCommand, Spdy, exit_code
+from cluster.kubelet.runtimes.cri.streaming import RemoteCommand, Spdy, exit_code
 from cluster.kubelet.runtimes.docker import log_copy
 from cluster.kubelet.runtimes.docker import messages as docker
 from cluster.kubelet.runtimes.docker.images import tagged
+from cluster.kubelet.runtimes.docker.streaming import OutputReader
 from cluster.kubelet.runtimes.images import Credentials, Image
 from cluster.streaming.spdy.session import Opened, Session
 
@@ -246,7 +247,7 @@ class Leaving:
 def test_what_a_command_said_last_is_read_after_the_server_has_gone() -> None:
     async def read_all() -> tuple[int, int]:
         link: Any = Leaving()
-        connection = Spdy(link, Begun(link, b""))
+        connection = Spdy(link)
         names = ("error", "stdout")
         streams = {name: await connection.open({"streamtype": name}) for name in names}
         command, size = RemoteCommand(connection, streams), 0
@@ -297,13 +298,13 @@ def test_dockers_output_is_cut_into_lines_wherever_it_is_split() -> None:
         for stream, text in ((1, b"T1 one\n"), (2, b"T2 two"), (1, b"T3 \n"))
     )
 
-    class Split:
-        async def pieces(self) -> Any:
-            for at in range(0, len(frames), 3):
-                yield frames[at : at + 3]
-
     async def lines(tty: bool) -> list[tuple[bytes, bytes]]:
-        return [each async for each in log_copy._lines(Split(), tty=tty)]  # type: ignore[arg-type]
+        pieces = (frames[at : at + 3] for at in range(0, len(frames), 3))
+
+        async def read() -> bytes:
+            return next(pieces, b"")
+
+        return [each async for each in log_copy._lines(OutputReader(read), tty=tty)]
 
     expected = [(b"stdout", b"T1 one\n"), (b"stderr", b"T2 two"), (b"stdout", b"T3 \n")]
     assert asyncio.run(lines(tty=False)) == expected

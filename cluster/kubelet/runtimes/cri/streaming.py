@@ -7,23 +7,23 @@ import contextlib
 import json
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
 from actors.seams.network import Network
 from actors.tasks import Tasks
 from actors.tls import unverified_context
+from cluster.http import client
+from cluster.http.client_connection import ConnectionLost
 from cluster.kubelet.runtimes.base import RuntimeFailure
 from cluster.kubelet.runtimes.interactive import StreamOptions
-from cluster.streaming.link import Channel, Link
+from cluster.streaming.link import Link
 from cluster.streaming.spdy.connection import Connection, Stream
 from cluster.streaming.spdy.errors import SpdyError
 from cluster.streaming.spdy.session import Session
 
 COMMAND_PROTOCOL, FORWARD_PROTOCOL = "v4.channel.k8s.io", "portforward.k8s.io"
 _HANDSHAKE_TIMEOUT_S = 30.0
-_HEAD_SIZE_BYTES_MAX = 64 * 1024
 _STATUS_SIZE_BYTES_MAX = 1 << 20
-_SAID_AGAIN = (
+_KUBELET_PREFIXES = (
     "Internal error occurred: ",
     "error executing command in container: ",
     "failed to exec in container: ",
@@ -31,15 +31,14 @@ _SAID_AGAIN = (
 """The error prefixes that the kubelet adds itself."""
 
 
-class Begun:
-    """A link whose first bytes have already been read."""
+class _LenientChannel:
+    """A link on which acknowledgements may fail."""
 
-    def __init__(self, link: Link, first: bytes) -> None:
-        self._link, self._first = link, first
+    def __init__(self, link: Link) -> None:
+        self._link = link
 
     async def read(self) -> bytes:
-        first, self._first = self._first, b""
-        return first or await self._link.read()
+        return await self._link.read()
 
     async def write(self, data: bytes, *, urgent: bool = False) -> None:
         """Write data. Acknowledgements to a server that has already closed are dropped."""
@@ -53,12 +52,12 @@ class Begun:
 class Spdy:
     """A client connection to a streaming URL."""
 
-    def __init__(self, link: Link, channel: Channel) -> None:
+    def __init__(self, link: Link) -> None:
         self._link = link
         # spdystream servers have no flow control and close after their last frame. A WINDOW_UPDATE
         # sent then would reset the connection before the rest is read.
         session = Session(client=True, acknowledge=False)
-        self._connection = Connection(channel, session, lambda _stream: None)
+        self._connection = Connection(_LenientChannel(link), session, lambda _stream: None)
         self._tasks = Tasks()
         self._tasks.run("cri stream", self._run())
 
@@ -76,44 +75,40 @@ class Spdy:
 
 async def connect(network: Network, url: str, protocol: str) -> Spdy:
     """Connect to the runtime's streaming server. Raises RuntimeFailure."""
-    parts = urlsplit(url)
-    # Streaming servers use self-signed certificates. The URL is the secret.
-    secure = unverified_context() if parts.scheme == "https" else None
-    host, port = parts.hostname or "", parts.port or (443 if secure else 80)
+    try:
+        parsed = client.Url.parse(url)
+    except ValueError as error:
+        raise RuntimeFailure(
+            "ExecFailed", "the runtime returned an invalid streaming URL"
+        ) from error
     try:
         async with asyncio.timeout(_HANDSHAKE_TIMEOUT_S):
-            _, link = await network.connect(host, port, Link, tls=secure)
-            return await _upgraded(link, parts.path, parts.query, parts.netloc, protocol)
-    except (OSError, TimeoutError) as error:
-        text = f"the runtime's streaming server at {parts.netloc}: {error or 'no response'}"
+            return Spdy(await _upgrade(network, parsed, protocol))
+    except (OSError, TimeoutError, ConnectionLost) as error:
+        text = (
+            f"the runtime's streaming server at {parsed.authority}: {str(error) or 'no response'}"
+        )
         raise RuntimeFailure("ExecFailed", text) from error
 
 
-async def _upgraded(link: Link, path: str, query: str, host: str, protocol: str) -> Spdy:
-    target = f"{path}?{query}" if query else path
-    lines = [
-        f"POST {target} HTTP/1.1",
-        f"Host: {host}",
-        "Connection: Upgrade",
-        "Upgrade: SPDY/3.1",
-        "Content-Length: 0",
-        f"X-Stream-Protocol-Version: {protocol}",
-    ]
+async def _upgrade(network: Network, url: client.Url, protocol: str) -> Link:
+    headers = {
+        "Connection": "Upgrade",
+        "Upgrade": "SPDY/3.1",
+        "X-Stream-Protocol-Version": protocol,
+    }
+    # Streaming servers use self-signed certificates. The URL is the secret.
+    tls = unverified_context() if url.secure else None
+    connection = await client.connect(network, url.host, url.port, tls)
     try:
-        await link.write("\r\n".join([*lines, "", ""]).encode())
-        head = b""
-        while b"\r\n\r\n" not in head:
-            data = await link.read()
-            if not data or len(head) > _HEAD_SIZE_BYTES_MAX:
-                raise ConnectionResetError("the server closed the connection")
-            head += data
-        head, _, rest = head.partition(b"\r\n\r\n")
-        if b" 101 " not in head.split(b"\r\n", 1)[0]:
-            raise ConnectionRefusedError(head.split(b"\r\n", 1)[0].decode(errors="replace"))
+        connection.send(client.encode_request("POST", url.target, url.authority, headers.items()))
+        status, _ = await connection.head()
+        if not connection.switched:
+            raise ConnectionRefusedError(f"expected a protocol upgrade, found status {status}")
     except BaseException:
-        link.abort()
+        connection.close()
         raise
-    return Spdy(link, Begun(link, rest))
+    return connection.upgraded()
 
 
 class _Input:
@@ -187,8 +182,8 @@ def exit_code(text: bytes) -> int:
         if cause.get("reason") == "ExitCode" and str(cause.get("message")).isdigit():
             return int(cause["message"])
     message = str(status.get("message") or "the command failed")
-    for said in _SAID_AGAIN:
-        message = message.removeprefix(said)
+    for prefix in _KUBELET_PREFIXES:
+        message = message.removeprefix(prefix)
     raise RuntimeFailure("ExecFailed", message)
 
 

@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager
 from typing import Any
 from urllib.parse import urlencode
+
+from cluster.http.client import encode_request
+from cluster.http.client_connection import BodyTooLarge, Connection, ConnectionLost
+from cluster.streaming.link import Link
 
 _VERSION = (1, 44)
 """The highest API version used, that of Docker 25. An older daemon's own version is used."""
 CALL_TIMEOUT_S = 120.0
 _BODY_SIZE_BYTES_MAX = 64 << 20
-_LINE_SIZE_BYTES_MAX = 1 << 20
+_ERROR_SIZE_BYTES_MAX = 1 << 20
 
 
 class EngineError(OSError):
@@ -30,34 +34,6 @@ class EngineError(OSError):
     @property
     def is_unknown_id(self) -> bool:
         return self.status == 404
-
-
-class Answer:
-    """A response with a streamed body."""
-
-    def __init__(
-        self, reader: asyncio.StreamReader, status: int, headers: Mapping[str, str]
-    ) -> None:
-        self.reader, self.status, self.headers = reader, status, headers
-
-    async def pieces(self) -> AsyncIterator[bytes]:
-        if self.headers.get("transfer-encoding", "").lower() == "chunked":
-            while size := int((await self.reader.readline()).partition(b";")[0] or b"0", 16):
-                yield await self.reader.readexactly(size)
-                await self.reader.readexactly(2)
-            return
-        left = int(self.headers["content-length"]) if "content-length" in self.headers else -1
-        while left and (data := await self.reader.read(65536 if left < 0 else min(left, 65536))):
-            left -= len(data) if left > 0 else 0
-            yield data
-
-    async def body(self) -> bytes:
-        found = bytearray()
-        async for piece in self.pieces():
-            found += piece
-            if len(found) > _BODY_SIZE_BYTES_MAX:
-                raise EngineError(0, "the Docker daemon's response is too long")
-        return bytes(found)
 
 
 class Engine:
@@ -78,8 +54,8 @@ class Engine:
     ) -> Any:
         """Send a request and return its JSON body, or None if it is empty. Raises EngineError."""
         try:
-            async with asyncio.timeout(timeout_s), self.open(method, path, query, body) as answer:
-                text = await answer.body()
+            async with asyncio.timeout(timeout_s), self.open(method, path, query, body) as response:
+                text = await response.body(_BODY_SIZE_BYTES_MAX)
         except TimeoutError:
             raise EngineError(
                 0, f"the Docker daemon did not respond within {timeout_s:g} s"
@@ -94,35 +70,26 @@ class Engine:
         query: Mapping[str, Any] | None = None,
         body: Any = None,
         headers: Mapping[str, str] | None = None,
-    ) -> AsyncIterator[Answer]:
-        """Open a streamed response. Raises EngineError for an error status."""
-        writer: asyncio.StreamWriter | None = None
-        try:
-            reader, writer = await self._connect()
-            target = await self._versioned(path)
-            writer.write(_request(method, target, query, body, headers or {}))
-            answer = await _answer(reader)
-            await _check(answer)
-            yield answer
-        except (ConnectionError, asyncio.IncompleteReadError, ValueError) as error:
-            raise EngineError(0, f"the Docker daemon at {self.path}: {error}") from error
-        finally:
-            if writer is not None:
-                writer.close()
+    ) -> AsyncIterator[Connection]:
+        """Send a request, and yield the connection to read the body from. Raises EngineError."""
+        target = await self._versioned(path)
+        with self._engine_errors(), closing(await self._connect()) as connection:
+            connection.send(_request(method, target, query, body, headers or {}))
+            await _check(connection)
+            yield connection
 
-    async def take_over(
-        self, path: str, query: Mapping[str, Any] | None, body: Any
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Hijack a connection for exec or attach. Raises EngineError."""
-        reader, writer = await self._connect()
-        try:
-            upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
-            writer.write(_request("POST", await self._versioned(path), query, body, upgrade))
-            await _check(await _answer(reader))
-        except BaseException:
-            writer.close()
-            raise
-        return reader, writer
+    async def hijack(self, path: str, query: Mapping[str, Any] | None, body: Any) -> Link:
+        """Open a raw stream for exec or attach. Raises EngineError."""
+        upgrade = {"Connection": "Upgrade", "Upgrade": "tcp"}
+        target = await self._versioned(path)
+        with self._engine_errors(), ExitStack() as on_error:
+            connection = on_error.enter_context(closing(await self._connect()))
+            connection.send(_request("POST", target, query, body, upgrade))
+            await _check(connection)
+            if not connection.switched:
+                raise EngineError(0, f"the Docker daemon did not upgrade the connection to {path}")
+            on_error.pop_all()
+        return connection.upgraded()
 
     async def speaks(self, minor: int) -> bool:
         """Whether the negotiated API version is at least 1.`minor`."""
@@ -131,20 +98,26 @@ class Engine:
     async def _versioned(self, path: str) -> str:
         """Prefix a path with the API version, which is negotiated on first use."""
         if not self._version:
-            reader, writer = await self._connect()
-            try:
-                writer.write(_request("GET", "/_ping", None, None, {}))
-                latest = (await _answer(reader)).headers.get("api-version", "1.41")
-            finally:
-                writer.close()
+            with self._engine_errors(), closing(await self._connect()) as connection:
+                connection.send(_request("GET", "/_ping", None, None, {}))
+                _, headers = await connection.head()
+            latest = headers.get("api-version", "1.41")
             major, _, minor = latest.partition(".")
             self._version = "v{}.{}".format(*min(_VERSION, (int(major), int(minor))))
         return f"/{self._version}{path}"
 
-    async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _connect(self) -> Connection:
+        loop = asyncio.get_running_loop()
         try:
-            return await asyncio.open_unix_connection(self.path, limit=_LINE_SIZE_BYTES_MAX)
+            return (await loop.create_unix_connection(Connection, self.path))[1]
         except OSError as error:
+            raise EngineError(0, f"the Docker daemon at {self.path}: {error}") from error
+
+    @contextmanager
+    def _engine_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (ConnectionError, ConnectionLost, BodyTooLarge, ValueError) as error:
             raise EngineError(0, f"the Docker daemon at {self.path}: {error}") from error
 
 
@@ -158,35 +131,20 @@ def _request(
     given = {k: json.dumps(v) if isinstance(v, dict) else v for k, v in (query or {}).items()}
     target = path + (f"?{urlencode(given)}" if given else "")
     data = b"" if body is None else json.dumps(body).encode()
-    lines = [f"{method} {target} HTTP/1.1", "Host: docker", f"Content-Length: {len(data)}"]
+    sent = {"Connection": "close", **headers}
     if body is not None:
-        lines.append("Content-Type: application/json")
-    if "Connection" not in headers:
-        lines.append("Connection: close")
-    lines += [f"{name}: {value}" for name, value in headers.items()]
-    return "\r\n".join([*lines, "", ""]).encode() + data
+        sent["Content-Type"] = "application/json"
+    return encode_request(method, target, "docker", sent.items(), data)
 
 
-async def _answer(reader: asyncio.StreamReader) -> Answer:
-    line = await reader.readline()
-    if not line.startswith(b"HTTP/1."):
-        raise EngineError(0, "the Docker daemon closed the connection")
-    headers = {}
-    while (header := await reader.readline()).strip():
-        name, _, value = header.decode("latin-1").partition(":")
-        headers[name.strip().lower()] = value.strip()
-    status = int(line.split()[1])
-    if status in (204, 304):
-        headers["content-length"] = "0"
-    return Answer(reader, status, headers)
-
-
-async def _check(answer: Answer) -> None:
-    if answer.status < 400:
+async def _check(connection: Connection) -> None:
+    """Wait for the response head. Raises EngineError for an error status."""
+    status, _ = await connection.head()
+    if status < 400:
         return
-    text = await answer.body()
+    text = await connection.body_prefix(_ERROR_SIZE_BYTES_MAX)
     try:
         message = json.loads(text)["message"]
     except (ValueError, KeyError, TypeError):
-        message = text.decode(errors="replace") or f"HTTP {answer.status}"
-    raise EngineError(answer.status, message)
+        message = text.decode(errors="replace") or f"HTTP {status}"
+    raise EngineError(status, message)

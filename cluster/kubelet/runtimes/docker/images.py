@@ -36,8 +36,10 @@ class DockerImages:
         headers = {"X-Registry-Auth": messages.auth(credentials)} if credentials else {}
         before, last = {image.id for image in await self.list()}, b""
         try:
-            async with self._engine.open("POST", "/images/create", query, None, headers) as answer:
-                async for piece in answer.pieces():
+            async with self._engine.open(
+                "POST", "/images/create", query, None, headers
+            ) as response:
+                while piece := await response.chunk():
                     *lines, last = (last + piece).split(b"\n")
                     for line in lines:
                         _check(line)

@@ -9,9 +9,9 @@ import contextlib
 import os
 from collections.abc import AsyncIterator
 
-from cluster.kubelet.runtimes.docker.engine import Answer, Engine
+from cluster.kubelet.runtimes.docker.engine import Engine
 from cluster.kubelet.runtimes.docker.messages import time_of
-from cluster.kubelet.runtimes.docker.streaming import STDERR
+from cluster.kubelet.runtimes.docker.streaming import STDERR, OutputReader
 
 _LAST_SIZE_BYTES = 64 * 1024
 
@@ -30,8 +30,8 @@ class LogCopy:
         if last:
             query["since"] = f"{time_of(last):.9f}"
         where = f"/containers/{container_id}/logs"
-        async with self._engine.open("GET", where, query) as answer:
-            async for stream, line in _lines(answer, tty=tty):
+        async with self._engine.open("GET", where, query) as response:
+            async for stream, line in _lines(OutputReader(response.chunk), tty=tty):
                 stamp, _, text = line.partition(b" ")
                 if stamp.decode() > last:
                     self._append(path, stamp, stream, text)
@@ -50,46 +50,14 @@ class LogCopy:
                 os.replace(f"{path}.{number}" if number else path, f"{path}.{number + 1}")
 
 
-async def _lines(answer: Answer, *, tty: bool) -> AsyncIterator[tuple[bytes, bytes]]:
+async def _lines(output: OutputReader, *, tty: bool) -> AsyncIterator[tuple[bytes, bytes]]:
     """Yield (stream, timestamp and text). A partial line has no line feed."""
-    chunks = _Chunks(answer)
     if not tty:
-        while (frame := await chunks.frame()) is not None:
+        while (frame := await output.frame()) is not None:
             yield b"stderr" if frame[0] == STDERR else b"stdout", frame[1]
         return
-    while line := await chunks.line():
+    while line := await output.line():
         yield b"stdout", line
-
-
-class _Chunks:
-    """Re-splits the chunks of a body into frames or lines."""
-
-    def __init__(self, answer: Answer) -> None:
-        self._pieces = answer.pieces()
-        self._held = b""
-
-    async def _more(self) -> bool:
-        piece = await anext(self._pieces, b"")
-        self._held += piece
-        return bool(piece)
-
-    async def frame(self) -> tuple[int, bytes] | None:
-        while True:
-            size = int.from_bytes(self._held[4:8], "big")
-            if len(self._held) >= 8 + size and len(self._held) >= 8:
-                stream, data = self._held[0], self._held[8 : 8 + size]
-                self._held = self._held[8 + size :]
-                return stream, data
-            if not await self._more():
-                return None
-
-    async def line(self) -> bytes:
-        while b"\n" not in self._held:
-            if not await self._more():
-                rest, self._held = self._held, b""
-                return rest
-        line, _, self._held = self._held.partition(b"\n")
-        return line + b"\n"
 
 
 def _last_stamp(path: str) -> str:

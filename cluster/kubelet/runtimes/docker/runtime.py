@@ -33,7 +33,7 @@ from cluster.kubelet.runtimes.docker import messages
 from cluster.kubelet.runtimes.docker.engine import Engine, EngineError
 from cluster.kubelet.runtimes.docker.images import DockerImages
 from cluster.kubelet.runtimes.docker.log_copy import LogCopy
-from cluster.kubelet.runtimes.docker.streaming import Taken
+from cluster.kubelet.runtimes.docker.streaming import HijackedStreams
 from cluster.kubelet.runtimes.helpers.session import CANNOT_START
 from cluster.kubelet.runtimes.images import PullFailed
 from cluster.kubelet.runtimes.interactive import Running, StreamOptions
@@ -121,9 +121,9 @@ class DockerRuntime(ManagedRuntime):
         filters = {"type": ["container"], "event": ["die"], "label": labels}
         while True:
             try:
-                async with self._engine.open("GET", "/events", {"filters": filters}) as answer:
+                async with self._engine.open("GET", "/events", {"filters": filters}) as response:
                     rest = b""
-                    async for piece in answer.pieces():
+                    while piece := await response.chunk():
                         *lines, rest = (rest + piece).split(b"\n")
                         for line in filter(None, lines):
                             await self._has_died(json.loads(line)["Actor"]["ID"])
@@ -350,7 +350,7 @@ class DockerRuntime(ManagedRuntime):
             where, body = f"/containers/{container_id}/exec", attached | {"Cmd": list(command)}
             exec_id = (await self._engine.call("POST", where, None, body))["Id"]
             started = {"Detach": False, "Tty": wanted.tty}
-            streams = await self._engine.take_over(f"/exec/{exec_id}/start", None, started)
+            link = await self._engine.hijack(f"/exec/{exec_id}/start", None, started)
         except EngineError as error:
             raise RuntimeFailure("ExecFailed", error.message) from error
 
@@ -359,21 +359,23 @@ class DockerRuntime(ManagedRuntime):
                 await self._seams.clock.sleep(0.02)
             return int(found["ExitCode"] or 0)
 
-        return Taken(*streams, wanted, self._resizer(f"/exec/{exec_id}/resize"), ended)
+        return HijackedStreams(link, wanted, self._resizer(f"/exec/{exec_id}/resize"), ended)
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> Running:
         query = {"stream": "1", "stdin": int(wanted.stdin), "stdout": int(wanted.stdout)}
         query["stderr"] = int(wanted.stderr and not wanted.tty)
         try:
             where = f"/containers/{container_id}/attach"
-            streams = await self._engine.take_over(where, query, None)
+            link = await self._engine.hijack(where, query, None)
         except EngineError as error:
             raise RuntimeFailure("AttachFailed", error.message) from error
 
         async def ended() -> int:
             return 0
 
-        return Taken(*streams, wanted, self._resizer(f"/containers/{container_id}/resize"), ended)
+        return HijackedStreams(
+            link, wanted, self._resizer(f"/containers/{container_id}/resize"), ended
+        )
 
     def _resizer(self, where: str) -> Callable[[int, int], Any]:
         def resize(columns: int, rows: int) -> Any:

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 
 from actors.tasks import Tasks
 from cluster.kubelet.runtimes.interactive import Pieces, StreamOptions
+from cluster.streaming.link import SHORT_LINGER_S, Link
 
 STDOUT, STDERR = 1, 2
 _HEADER_BYTES = 8
@@ -18,42 +19,57 @@ Resize = Callable[[int, int], Awaitable[object]]
 Ended = Callable[[], Awaitable[int]]
 
 
-async def read_frame(reader: asyncio.StreamReader) -> tuple[int, bytes] | None:
-    """Read (stream, payload), or return None at the end."""
-    try:
-        header = await reader.readexactly(_HEADER_BYTES)
-        return header[0], await reader.readexactly(int.from_bytes(header[4:], "big"))
-    except (asyncio.IncompleteReadError, ConnectionError):
-        return None
+class OutputReader:
+    """Splits a container's output into frames or lines. `read` returns b"" at the end."""
+
+    def __init__(self, read: Callable[[], Awaitable[bytes]]) -> None:
+        self._read = read
+        self._buffer = bytearray()
+
+    async def frame(self) -> tuple[int, bytes] | None:
+        """Return (stream, payload), or None at the end."""
+        while len(self._buffer) < (end := _HEADER_BYTES + int.from_bytes(self._buffer[4:8], "big")):
+            if not await self._fill():
+                return None
+        frame = self._take(end)
+        return frame[0], frame[_HEADER_BYTES:]
+
+    async def line(self) -> bytes:
+        """Return the next line with its line feed, if it has one, or b"" at the end."""
+        while b"\n" not in self._buffer:
+            if not await self._fill():
+                return self._take(len(self._buffer))
+        return self._take(self._buffer.index(b"\n") + 1)
+
+    async def _fill(self) -> bool:
+        data = await self._read()
+        self._buffer += data
+        return bool(data)
+
+    def _take(self, size_bytes: int) -> bytes:
+        data = bytes(self._buffer[:size_bytes])
+        del self._buffer[:size_bytes]
+        return data
 
 
 class _Input:
-    def __init__(self, writer: asyncio.StreamWriter) -> None:
-        self._writer = writer
+    def __init__(self, link: Link) -> None:
+        self._link = link
 
     async def write(self, data: bytes) -> None:
-        self._writer.write(data)
-        await self._writer.drain()
+        await self._link.write(data)
 
     def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self._writer.write_eof()
+        self._link.end_writing()
 
 
-class Taken:
-    """A hijacked connection. `ended` returns the exit code after all output was read."""
+class HijackedStreams:
+    """The streams of an exec or attach. `ended` returns the exit code after all output was read."""
 
-    def __init__(
-        self,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        wanted: StreamOptions,
-        resize: Resize,
-        ended: Ended,
-    ) -> None:
-        self._reader, self._writer = reader, writer
+    def __init__(self, link: Link, wanted: StreamOptions, resize: Resize, ended: Ended) -> None:
+        self._link, self._output = link, OutputReader(link.read)
         self._resize, self._ended, self._tty = resize, ended, wanted.tty
-        self.stdin = _Input(writer) if wanted.stdin else None
+        self.stdin = _Input(link) if wanted.stdin else None
         self.stdout = Pieces() if wanted.stdout else None
         self.stderr = Pieces() if wanted.stderr and not wanted.tty else None
         self._tasks = Tasks()
@@ -72,14 +88,14 @@ class Taken:
 
     async def _next(self) -> tuple[int, bytes] | None:
         if not self._tty:
-            return await read_frame(self._reader)
-        data = await self._reader.read(65536)
+            return await self._output.frame()
+        data = await self._link.read()
         return (STDOUT, data) if data else None
 
     def resize(self, columns: int, rows: int) -> None:
-        self._tasks.run("resize", self._tell_size(columns, rows))
+        self._tasks.run("resize", self._send_size(columns, rows))
 
-    async def _tell_size(self, columns: int, rows: int) -> None:
+    async def _send_size(self, columns: int, rows: int) -> None:
         with contextlib.suppress(OSError):  # It may have exited in the meantime.
             await self._resize(columns, rows)
 
@@ -89,4 +105,4 @@ class Taken:
 
     async def close(self) -> None:
         await self._tasks.stop()
-        self._writer.close()
+        self._link.close(SHORT_LINGER_S)

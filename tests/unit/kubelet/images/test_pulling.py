@@ -144,7 +144,7 @@ def test_a_download_that_breaks_off_goes_on(own: OwnRegistry, store: ImageStore)
 def test_after_too_many_breaks_a_later_pull_goes_on(own: OwnRegistry, store: ImageStore) -> None:
     own.cut_bytes = 20
     name, plain = plainly(own)
-    assert "broke off" in failure(store, name, **plain)
+    assert "connection was lost" in failure(store, name, **plain)
     own.seen.clear()
     own.cut_bytes = 0
     pull(store, name, **plain)
@@ -181,7 +181,7 @@ def test_redirects_lose_the_authorization_and_end(
     own.redirect = f"http://{own.address}"
     assert "redirects" in failure(store, name, KNOWN, **plain)
     own.redirect = "file:///etc/passwd?"
-    assert "not HTTP" in failure(store, name, KNOWN, **plain)
+    assert "not an http(s) URL" in failure(store, name, KNOWN, **plain)
 
 
 @pytest.mark.parametrize("bad", ["whiteout", "hard link", "bomb", "other layer"])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections import deque
 from typing import cast
 
@@ -15,6 +16,10 @@ SWITCHING = 101
 
 class ConnectionLost(Exception):
     """The connection closed before the response was complete."""
+
+
+class BodyTooLarge(Exception):
+    """The response body exceeds the caller's limit."""
 
 
 class Connection(asyncio.Protocol):
@@ -41,8 +46,6 @@ class Connection(asyncio.Protocol):
         self._keep_alive = False
         self._paused = False
         self._after_upgrade = b""
-
-    # Methods used by the pool and the transport.
 
     @property
     def closed(self) -> bool:
@@ -81,6 +84,30 @@ class Connection(asyncio.Protocol):
         self._buffered_bytes -= len(data)
         self._flow()
         return data
+
+    async def body_prefix(self, size_bytes_max: int) -> bytes:
+        """Read the body, up to a limit. Raises ConnectionLost."""
+        chunks, size_bytes = [], 0
+        while size_bytes < size_bytes_max and (chunk := await self.chunk()):
+            chunks.append(chunk)
+            size_bytes += len(chunk)
+        return b"".join(chunks)[:size_bytes_max]
+
+    async def body(self, size_bytes_max: int) -> bytes:
+        """Read the whole body. Raises ConnectionLost or BodyTooLarge."""
+        body = await self.body_prefix(size_bytes_max + 1)
+        if len(body) > size_bytes_max:
+            raise BodyTooLarge(f"the response is larger than {size_bytes_max} bytes")
+        return body
+
+    async def start_tls(self, tls: ssl.SSLContext, server_name: str) -> Connection:
+        """Return a TLS connection inside this one, after a successful CONNECT. Raises OSError."""
+        assert self._transport is not None
+        inner, loop = Connection(), asyncio.get_running_loop()
+        secured = await loop.start_tls(self._transport, inner, tls, server_hostname=server_name)
+        assert secured is not None
+        inner.connection_made(secured)
+        return inner
 
     async def write(self, data: bytes) -> None:
         """Send more of the request body, with backpressure. Raises ConnectionLost."""
