@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 
+from actors import prometheus
 from actors.backoff import exponential_s
 from actors.component import Health
 
@@ -72,9 +73,8 @@ class Failures:
 
     def lines(self) -> list[str]:
         """Return the failure counters in Prometheus' text format."""
-        head = [f"# HELP {METRIC} {ABOUT_METRIC}", f"# TYPE {METRIC} counter"]
-        counts = sorted(self.counts.items())
-        return head + [f'{METRIC}{{task="{kind}"}} {count}' for kind, count in counts]
+        counts = (({"task": kind}, count) for kind, count in sorted(self.counts.items()))
+        return prometheus.family(METRIC, "counter", counts, ABOUT_METRIC)
 
     @contextlib.contextmanager
     def collected(self) -> Iterator[None]:

@@ -6,14 +6,16 @@ import os
 import time
 from collections.abc import Iterator, Mapping
 
+from actors import prometheus
+
 _SAMPLE_S = 0.5
 
 
 def lines() -> Iterator[str]:
     """Yield the metrics in Prometheus' text format."""
     for name, value in _process().items():
-        yield f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"
-        yield f"{name} {value!r}"
+        kind = "counter" if name.endswith("_total") else "gauge"
+        yield from prometheus.family(name, kind, [({}, value)])
 
 
 class Usage:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Iterator
 
+from actors import prometheus
 from actors.followed_file import FollowedFile
 from cluster.apiserver.authn.oidc import JwtIssuer
 
@@ -13,29 +14,31 @@ KEYS = "apiserver_authentication_jwt_authenticator_jwks_fetch_last"
 
 def lines(server: str, files: Iterable[FollowedFile], issuers: Iterable[JwtIssuer]) -> list[str]:
     """Return the metrics. The `server` name is hashed, like all potentially private values."""
-    told = [*issuers]
     return [
         *(line for file in files if file.subject for line in _of_file(server, file)),
-        *(line for issuer in told for line in _of_issuer(server, issuer)),
+        *(line for issuer in issuers for line in _of_issuer(server, issuer)),
     ]
 
 
 def _of_file(server: str, file: FollowedFile) -> Iterator[str]:
-    name, id_ = f"apiserver_{file.subject}_config_controller", _digest(server)
+    name = f"apiserver_{file.subject}_config_controller"
+    origin = {"apiserver_id_hash": _digest(server)}
     for outcome, reloads in file.reloads.items():
-        labels = f'{{status="{outcome}",apiserver_id_hash="{id_}"}}'
-        yield f"{name}_automatic_reloads_total{labels} {reloads.count}"
-        yield f"{name}_automatic_reload_last_timestamp_seconds{labels} {reloads.last_s:.3f}"
-    hash_ = f"sha256:{file.digest}"
-    yield f'{name}_last_config_info{{apiserver_id_hash="{id_}",hash="{hash_}"}} 1'
+        labels, last = {"status": outcome, **origin}, f"{reloads.last_s:.3f}"
+        yield prometheus.sample(f"{name}_automatic_reloads_total", labels, reloads.count)
+        yield prometheus.sample(f"{name}_automatic_reload_last_timestamp_seconds", labels, last)
+    labels = {**origin, "hash": f"sha256:{file.digest}"}
+    yield prometheus.sample(f"{name}_last_config_info", labels, 1)
 
 
 def _of_issuer(server: str, issuer: JwtIssuer) -> Iterator[str]:
-    who = f'jwt_issuer_hash="{_digest(issuer.url)}",apiserver_id_hash="{_digest(server)}"'
+    origin = {"jwt_issuer_hash": _digest(issuer.url), "apiserver_id_hash": _digest(server)}
     for outcome, at_s in issuer.fetches.items():
-        yield f'{KEYS}_timestamp_seconds{{result="{outcome}",{who}}} {at_s:.3f}'
+        labels = {"result": outcome, **origin}
+        yield prometheus.sample(f"{KEYS}_timestamp_seconds", labels, f"{at_s:.3f}")
     if issuer.key_set:
-        yield f'{KEYS}_key_set_info{{{who},hash="{_digest(issuer.key_set)}"}} 1'
+        labels = {**origin, "hash": _digest(issuer.key_set)}
+        yield prometheus.sample(f"{KEYS}_key_set_info", labels, 1)
 
 
 def _digest(text: str) -> str:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
+from actors import prometheus
+from actors.prometheus import Histogram
 from cluster.apiserver.request_labels import Labels
-from cluster.machinery.histogram import Histogram
 
 SLOW_S = (0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 BUCKETS_S = (0.005, 0.025, *SLOW_S)
@@ -50,29 +51,23 @@ class Metrics:
             *others,
             *_counts(REQUESTS, self._requests),
             *_counts(TERMINATIONS, self._terminations),
-            *_histograms(DURATION, {f'verb="{v}"': d for v, d in self._durations.items()}),
-            *_histograms(OWN, {_text(labels): d for labels, d in self._own.items()}),
+            *prometheus.histograms(
+                DURATION, [({"verb": v}, d) for v, d in self._durations.items()]
+            ),
+            *prometheus.histograms(OWN, [(_labels(key), d) for key, d in self._own.items()]),
         ]
         for name, text, value in (
             ("apiserver_longrunning_requests", "open watches", self.watchers),
             *gauges,
         ):
-            lines += [f"# HELP {name} {text}", f"# TYPE {name} gauge", f"{name} {value:g}"]
-        return ("\n".join(lines) + "\n").encode()
+            lines += prometheus.family(name, "gauge", [({}, f"{value:g}")], text)
+        return prometheus.page(lines).encode()
 
 
-def _counts(name: str, found: Mapping[tuple[Labels, int], int]) -> Iterator[str]:
-    yield f"# TYPE {name} counter"
-    for (labels, code), count in sorted(found.items()):
-        yield f'{name}{{{_text(labels)},code="{code}"}} {count}'
+def _counts(name: str, found: Mapping[tuple[Labels, int], int]) -> list[str]:
+    samples = [({**_labels(key), "code": code}, n) for (key, code), n in sorted(found.items())]
+    return prometheus.family(name, "counter", samples)
 
 
-def _histograms(name: str, found: Mapping[str, Histogram]) -> Iterator[str]:
-    yield f"# TYPE {name} histogram"
-    for labels, durations in found.items():
-        yield from durations.lines(name, labels)
-
-
-def _text(labels: Labels) -> str:
-    told = (f'{name}="{value}"' for name, value in zip(labels._fields, labels, strict=True))
-    return ",".join(told) + ',component="apiserver"'
+def _labels(labels: Labels) -> dict[str, str]:
+    return {**labels._asdict(), "component": "apiserver"}

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from actors import prometheus
 from actors.component import Config, Health
 from actors.seams import Seams
 from actors.tasks import Tasks, end
@@ -94,10 +95,12 @@ class Elected(ABC):
 
     def _text(self) -> str:
         leads = int(self._elector is not None and self._elector.leading)
-        status = f'leader_election_master_status{{name="{self.lease_name}"}} {leads}'
+        status = prometheus.sample(
+            "leader_election_master_status", {"name": self.lease_name}, leads
+        )
         own = [*component_metrics.lines(), *self._tasks.failures.lines()]
         own += self._client.metrics.lines() if self._client is not None else ()
-        return "\n".join([status, *own, *self.metrics()]) + "\n"
+        return prometheus.page([status, *own, *self.metrics()])
 
     async def health(self) -> Health:
         if self._task is None or self._elector is None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from actors import tls
+from actors import prometheus, tls
 from actors.seams import Seams
 from cluster.http.listener import HttpListener
 from cluster.http.messages import Request, Response
@@ -17,7 +17,6 @@ from cluster.machinery.health_metrics import HealthMetrics
 from cluster.machinery.status import ApiError
 
 Page = Callable[[], str]
-TEXT = "text/plain; version=0.0.4; charset=utf-8"
 
 
 def health_pages() -> Mapping[str, Page]:
@@ -55,12 +54,12 @@ class Pages:
 
     async def _answer(self, request: Request) -> Response:
         if request.method != "GET":
-            return Response(405, b"only GET\n", TEXT)
+            return Response(405, b"only GET\n", prometheus.CONTENT_TYPE)
         if request.path in self._pages:
-            return Response(200, self._pages[request.path]().encode(), TEXT)
+            return Response(200, self._pages[request.path]().encode(), prometheus.CONTENT_TYPE)
         try:
             found = self._about.answer(request)
         except ApiError as error:
             return Response(error.code, json_codec.encode(error.status))
         known = ", ".join((*self._pages, *PATHS))
-        return found or Response(404, f"there are {known}\n".encode(), TEXT)
+        return found or Response(404, f"there are {known}\n".encode(), prometheus.CONTENT_TYPE)

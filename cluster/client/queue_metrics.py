@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from actors import prometheus
+from actors.prometheus import Histogram
 from actors.seams import Clock
-from cluster.machinery.histogram import Histogram
 
 BOUNDS_S = (0.0001, 0.001, 0.01, 0.1, 1.0, 10.0, 100.0)
 """Upper bounds of the histogram buckets, in seconds."""
@@ -36,13 +37,16 @@ class QueueMetrics:
 
     def lines(self, name: str, depth: int) -> Iterator[str]:
         """Yield Prometheus text for the queue `name`, which holds `depth` keys."""
-        labels = f'name="{name}"'
+        labels = {"name": name}
         ages_s = [self._clock.now() - since_s for since_s in self._working.values()]
-        yield f"workqueue_depth{{{labels}}} {depth}"
-        yield f"workqueue_adds_total{{{labels}}} {self.adds}"
-        yield f"workqueue_retries_total{{{labels}}} {self.retries}"
-        yield f"workqueue_unfinished_work_seconds{{{labels}}} {sum(ages_s):g}"
-        longest_s = max(ages_s, default=0.0)
-        yield f"workqueue_longest_running_processor_seconds{{{labels}}} {longest_s:g}"
+        values: dict[str, prometheus.Value] = {
+            "workqueue_depth": depth,
+            "workqueue_adds_total": self.adds,
+            "workqueue_retries_total": self.retries,
+            "workqueue_unfinished_work_seconds": f"{sum(ages_s):g}",
+            "workqueue_longest_running_processor_seconds": f"{max(ages_s, default=0.0):g}",
+        }
+        for metric, value in values.items():
+            yield prometheus.sample(metric, labels, value)
         yield from self.waited.lines("workqueue_queue_duration_seconds", labels)
         yield from self.worked.lines("workqueue_work_duration_seconds", labels)

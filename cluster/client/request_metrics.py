@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from cluster.machinery.histogram import Histogram
+from actors import prometheus
+from actors.prometheus import Histogram
 
 TOTAL, DURATION = "rest_client_requests_total", "rest_client_request_duration_seconds"
 BOUNDS_S = (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60)
@@ -25,9 +26,9 @@ class RequestMetrics:
 
     def lines(self) -> Iterator[str]:
         """Yield the metrics as Prometheus text."""
-        yield f"# TYPE {TOTAL} counter"
+        yield from prometheus.header(TOTAL, "counter")
         for (host, method, status), count in self._counts.items():
-            yield f'{TOTAL}{{code="{status}",host="{host}",method="{method}"}} {count}'
-        yield f"# TYPE {DURATION} histogram"
+            yield prometheus.sample(TOTAL, {"code": status, "host": host, "method": method}, count)
+        yield from prometheus.header(DURATION, "histogram")
         for (host, method), durations in self._durations.items():
-            yield from durations.lines(DURATION, f'host="{host}",verb="{method}"')
+            yield from durations.lines(DURATION, {"host": host, "verb": method})

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.client import Client, EventRecorder, Informers, WorkQueue
@@ -92,9 +93,9 @@ class Controller:
     def lines(self) -> Iterator[str]:
         """Yield the queue and reconciliation metrics as Prometheus text."""
         yield from self.queue.metrics.lines(self.name, len(self.queue))
-        label = f'controller="{self.name}"'
-        yield f"controller_reconcile_total{{{label}}} {self.metrics.reconciled}"
-        yield f"controller_reconcile_errors_total{{{label}}} {self.metrics.failed}"
+        labels = {"controller": self.name}
+        yield prometheus.sample("controller_reconcile_total", labels, self.metrics.reconciled)
+        yield prometheus.sample("controller_reconcile_errors_total", labels, self.metrics.failed)
 
 
 class Runner:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import platform
 from collections.abc import Iterator
 
-from actors import process_metrics
+from actors import process_metrics, prometheus
 from cluster.machinery.release import GIT_VERSION, MAJOR, MINOR
 
 
@@ -13,7 +13,5 @@ def lines() -> Iterator[str]:
     """Yield Prometheus text. Components in the same process report the same values."""
     build = {"git_version": GIT_VERSION, "major": MAJOR, "minor": MINOR}
     build["platform"] = f"linux/{platform.machine()}"
-    labels = ",".join(f'{name}="{value}"' for name, value in build.items())
-    yield "# TYPE kubernetes_build_info gauge"
-    yield f"kubernetes_build_info{{{labels}}} 1"
+    yield from prometheus.family("kubernetes_build_info", "gauge", [(build, 1)])
     yield from process_metrics.lines()

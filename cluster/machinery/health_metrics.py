@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from actors import prometheus
+
 _LAST = "kubernetes_healthcheck"
 _TOTAL = "kubernetes_healthchecks_total"
 
@@ -22,13 +24,13 @@ class HealthMetrics:
 
     def text(self) -> str:
         last = [
-            f'{_LAST}{{name="{check}",type="{page}"}} {passed:d}'
+            ({"name": check, "type": page}, passed)
             for (check, page), passed in sorted(self._last.items())
         ]
         total = [
-            f'{_TOTAL}{{name="{check}",status="{status}",type="{page}"}} {count}'
+            ({"name": check, "status": status, "type": page}, count)
             for (check, status, page), count in sorted(self._total.items())
         ]
-        head = [f"# HELP {_LAST} The result of a single healthcheck.", f"# TYPE {_LAST} gauge"]
-        then = [f"# HELP {_TOTAL} The results of all healthchecks.", f"# TYPE {_TOTAL} counter"]
-        return "\n".join([*head, *last, *then, *total]) + "\n"
+        lines = prometheus.family(_LAST, "gauge", last, "The result of a single healthcheck.")
+        lines += prometheus.family(_TOTAL, "counter", total, "The results of all healthchecks.")
+        return prometheus.page(lines)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from cluster.machinery.histogram import Histogram
+from actors import prometheus
+from actors.prometheus import Histogram
 
 DURATION = "scheduler_scheduling_attempt_duration_seconds"
 ATTEMPTS_S = tuple(0.001 * 2**n for n in range(15))
@@ -30,13 +31,13 @@ class Metrics:
     def lines(self, pending: Mapping[str, int]) -> Iterator[str]:
         """Yield the metrics as Prometheus text."""
         for (result, profile), count in sorted(self.attempts.items()):
-            labels = f'profile="{profile}",result="{result}"'
-            yield f"scheduler_schedule_attempts_total{{{labels}}} {count}"
+            labels = {"profile": profile, "result": result}
+            yield prometheus.sample("scheduler_schedule_attempts_total", labels, count)
             yield from self.durations[result, profile].lines(DURATION, labels)
-        yield from self.algorithm.lines("scheduler_scheduling_algorithm_duration_seconds", "")
-        yield from self.waited.lines("scheduler_pod_scheduling_sli_duration_seconds", "")
-        yield f"scheduler_preemption_attempts_total {self.preemptions}"
-        yield f"scheduler_preemption_victims_sum {self.victims}"
+        yield from self.algorithm.lines("scheduler_scheduling_algorithm_duration_seconds", {})
+        yield from self.waited.lines("scheduler_pod_scheduling_sli_duration_seconds", {})
+        yield prometheus.sample("scheduler_preemption_attempts_total", {}, self.preemptions)
+        yield prometheus.sample("scheduler_preemption_victims_sum", {}, self.victims)
         names = {"active": "active", "backoff": "backoff", "parked": "unschedulable"}
         for name, queue in names.items():
-            yield f'scheduler_pending_pods{{queue="{queue}"}} {pending[name]}'
+            yield prometheus.sample("scheduler_pending_pods", {"queue": queue}, pending[name])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.aggregation.autoregister import Autoregister
 from cluster.apiserver.aggregation.keeper import Keeper
@@ -82,12 +83,12 @@ class Aggregation:
 
     def metrics(self) -> list[str]:
         """Return the metrics as Prometheus text, under upstream's names."""
-        name, lost = "aggregator_unavailable_apiservice", self._keeper.lost
+        name = "aggregator_unavailable_apiservice"
+        now = (({"name": each.name}, not each.available) for each in self._registered.all)
+        lost = (({"name": n, "reason": r}, count) for (n, r), count in self._keeper.lost.items())
         return [
-            f"# TYPE {name} gauge",
-            *(f'{name}{{name="{s.name}"}} {not s.available:d}' for s in self._registered.all),
-            f"# TYPE {name}_total counter",
-            *(f'{name}_total{{name="{n}",reason="{r}"}} {count}' for (n, r), count in lost.items()),
+            *prometheus.family(name, "gauge", now),
+            *prometheus.family(f"{name}_total", "counter", lost),
         ]
 
     async def forward(

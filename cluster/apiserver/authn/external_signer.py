@@ -16,6 +16,7 @@ from typing import Any
 import grpc
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
+from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.authn import external_signer_pb2 as pb
 from cluster.machinery import jwt, status
@@ -137,8 +138,9 @@ class ExternalSigner:
     def metrics(self) -> Sequence[str]:
         start = "apiserver_externaljwt_"
         names = {"Sign": "sign_request_total", "FetchKeys": "fetch_keys_request_total"}
-        return [f"{start}fetch_keys_data_timestamp {self._data_s:.3f}"] + [
-            f'{start}{names[name]}{{code="{code}"}} {count}'
+        fetched = prometheus.sample(f"{start}fetch_keys_data_timestamp", {}, f"{self._data_s:.3f}")
+        return [fetched] + [
+            prometheus.sample(start + names[name], {"code": code}, count)
             for (name, code), count in sorted(self._calls.items())
             if name in names
         ]

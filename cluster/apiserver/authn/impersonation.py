@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from actors import prometheus
 from cluster.apiserver.authn.impersonation_modes import MODES, Mode, Needed, completed, needed
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz.attributes import Attributes, Authorizer, refusal
@@ -83,11 +84,11 @@ class Impersonation:
 
     def metrics(self) -> list[str]:
         """Return the metrics as lines of Prometheus text."""
-        name = "apiserver_impersonation_attempts_total"
-        return [f"# TYPE {name} counter"] + [
-            f'{name}{{mode="{mode}",decision="{decision}"}} {count}'
+        attempts = [
+            ({"mode": mode, "decision": decision}, count)
             for (mode, decision), count in sorted(self._attempts.items())
         ]
+        return prometheus.family("apiserver_impersonation_attempts_total", "counter", attempts)
 
 
 def _asked(request: Request) -> User:

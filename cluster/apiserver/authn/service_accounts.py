@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.authn.account_users import groups, username
 from cluster.apiserver.authn.signers import Signer
@@ -68,7 +69,10 @@ class Issuer:
 
     def metrics(self) -> list[str]:
         """Return the metrics as lines of Prometheus text."""
-        uses = [f"serviceaccount_{kind}_tokens_total {n}" for kind, n in self.uses.items()]
+        uses = [
+            prometheus.sample(f"serviceaccount_{kind}_tokens_total", {}, n)
+            for kind, n in self.uses.items()
+        ]
         return [*self.signer.metrics(), *uses]
 
     def life_s(self, seconds: int, audiences: Sequence[str], binding: Binding | None) -> int:

@@ -6,11 +6,12 @@ import ssl
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from actors import prometheus
+from actors.prometheus import Histogram
 from cluster.apiserver.authn.user import CREDENTIAL_ID, User, authenticated
 from cluster.http.certificates import DIGEST
 from cluster.http.messages import Request
 from cluster.machinery import status
-from cluster.machinery.histogram import Histogram
 
 REMEMBERED = 4096
 HOUR_S = 3600
@@ -55,7 +56,7 @@ class CertificateAuthenticator:
     def metrics(self) -> list[str]:
         """Return the histogram of the remaining validity of client certificates."""
         name = "apiserver_client_certificate_expiration_seconds"
-        return [f"# TYPE {name} histogram", *self._left.lines(name, "")]
+        return prometheus.histograms(name, [({}, self._left)])
 
     def _valid(self, user: User | None, ends_s: float) -> User | None:
         if user is None:

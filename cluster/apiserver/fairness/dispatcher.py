@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from actors import prometheus
 from actors.seams.clock import Clock
 from cluster.apiserver.authz.attributes import Attributes
 from cluster.apiserver.authz.cache_cursor import CacheCursor, CacheCursors
@@ -119,8 +120,8 @@ class Fairness:
         """Return the metrics as Prometheus text, under upstream's names."""
         lines: list[str] = []
         for name, about, of in _METRICS:
-            lines += [f"# HELP {name} {about}", f"# TYPE {name} gauge"]
-            lines += [f'{name}{{priority_level="{n}"}} {of(v)}' for n, v in self.levels.items()]
+            samples = [({"priority_level": n}, of(level)) for n, level in self.levels.items()]
+            lines += prometheus.family(name, "gauge", samples, about)
         return lines
 
     # -- which place ---------------------------------------------------------------------------

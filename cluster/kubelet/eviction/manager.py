@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.kubelet.eviction import local_storage, measured, ranking
@@ -90,8 +91,8 @@ class EvictionManager:
 
     def metrics(self) -> list[str]:
         """Return the metrics as lines of Prometheus text."""
-        counts = (f'{METRIC}{{eviction_signal="{s}"}} {n}' for s, n in self._counts.items())
-        return [f"# TYPE {METRIC} counter", *counts]
+        counts = [({"eviction_signal": signal}, count) for signal, count in self._counts.items()]
+        return prometheus.family(METRIC, "counter", counts)
 
     def refusal(self, pod: Object) -> tuple[str, str] | None:
         """Return (reason, message) if a new pod would add to the current pressure."""

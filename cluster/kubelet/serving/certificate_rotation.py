@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from actors import prometheus
 from actors.backoff import Backoff
 from actors.seams import Seams
 from cluster.client import Client, ClientError
@@ -91,10 +92,8 @@ class Rotation:
         left, errors = METRICS[self._wanted.usage]
         left_s = self._file.current().ends_s - self._seams.clock.wall()
         return [
-            f"# TYPE {left} gauge",
-            f"{left} {left_s:.0f}",
-            f"# TYPE {errors} counter",
-            f"{errors} {self._failures}",
+            *prometheus.family(left, "gauge", [({}, f"{left_s:.0f}")]),
+            *prometheus.family(errors, "counter", [({}, self._failures)]),
         ]
 
     def _due_in_s(self, pair: Pair) -> float:

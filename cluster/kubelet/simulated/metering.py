@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from actors import prometheus
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.usage import Usage
 from cluster.kubelet.stats import exposition
@@ -83,7 +84,7 @@ async def page(
 ) -> tuple[bytes, str]:
     """Render /metrics/resource, with a `node` label if it covers several nodes."""
     families = _families(list(nodes), names_nodes)  # Slow for thousands of nodes.
-    return await asyncio.to_thread(exposition.text, families, now_s), exposition.TYPE
+    return await asyncio.to_thread(exposition.text, families, now_s), prometheus.CONTENT_TYPE
 
 
 def _families(nodes: list[NodeUsed], names_nodes: bool) -> Iterator[Family]:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from actors import prometheus
 from cluster.kubelet.stats.node_usage import FileSystem
 from cluster.kubelet.stats.pressure import RESOURCES
 from cluster.kubelet.stats.snapshot import ContainerUsage, PodUsage, Snapshot
 
 Labels = Mapping[str, str]
-TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 @dataclass(frozen=True)
@@ -28,11 +28,11 @@ def text(families: Iterable[Family], at_s: float | None = None) -> bytes:
     stamp = "" if at_s is None else f" {int(at_s * 1000)}"
     lines: list[str] = []
     for family in families:
-        lines.append(f"# HELP {family.name} {family.help}")
-        lines.append(f"# TYPE {family.name} {family.kind}")
+        lines += prometheus.header(family.name, family.kind, family.help)
         for labels, value in family.samples:
-            lines.append(f"{family.name}{_labels(labels)} {_number(value)}{stamp}")
-    return ("\n".join(lines) + "\n").encode()
+            ordered = dict(sorted(labels.items()))
+            lines.append(prometheus.sample(family.name, ordered, value) + stamp)
+    return prometheus.page(lines).encode()
 
 
 def resource(now: Snapshot) -> list[Family]:
@@ -231,17 +231,3 @@ def _long(pod: PodUsage, each: ContainerUsage) -> Labels:
     image = next((c.get("image", "") for c in containers if c["name"] == name), "")
     more = {"id": f"/pods/{pod.uid}/{name}", "image": image, "name": each.container.container_id}
     return {**_short(pod, each), **more}
-
-
-def _labels(labels: Labels) -> str:
-    if not labels:
-        return ""
-    return "{" + ",".join(f'{k}="{_escaped(v)}"' for k, v in sorted(labels.items())) + "}"
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
-
-
-def _number(value: float) -> str:
-    return repr(value) if isinstance(value, float) else str(value)

@@ -7,7 +7,7 @@ import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from actors import failures
+from actors import failures, prometheus
 from actors.seams import Seams
 from cluster.http import component_metrics
 from cluster.kubelet.cgroups.pods import PodGroups
@@ -80,17 +80,17 @@ class StatsPages:
 
     async def _resource(self) -> tuple[bytes, str]:
         now = await self.measured()
-        return exposition.text(exposition.resource(now), now.at_s), exposition.TYPE
+        return exposition.text(exposition.resource(now), now.at_s), prometheus.CONTENT_TYPE
 
     async def _cadvisor(self) -> tuple[bytes, str]:
         now = await self.measured()
-        return exposition.text(exposition.cadvisor(now), now.at_s), exposition.TYPE
+        return exposition.text(exposition.cadvisor(now), now.at_s), prometheus.CONTENT_TYPE
 
     async def _own(self) -> tuple[bytes, str]:
         ends = self._terminations.counts
         families = exposition.own(await self.measured(), ends)
-        more = [*component_metrics.lines(), *self._failures.lines(), *self._more(), ""]
-        return exposition.text(families) + "\n".join(more).encode(), exposition.TYPE
+        more = [*component_metrics.lines(), *self._failures.lines(), *self._more()]
+        return exposition.text(families) + prometheus.page(more).encode(), prometheus.CONTENT_TYPE
 
     async def measured(self) -> Snapshot:
         """Return a snapshot that is at most `KEPT_S` old."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster.machinery.histogram import Histogram
+from actors import prometheus
+from actors.prometheus import Histogram
 
 STARTS_S = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 180, 240, 300, 360, 480, 600, 900,
             1200, 1800, 2700, 3600)  # fmt: skip
@@ -21,8 +22,6 @@ class PodTimes:
 
     def lines(self) -> Iterator[str]:
         """Yield the metrics as Prometheus text."""
-        yield f"# TYPE {START} histogram"
-        yield from self.starts.lines(START, "")
-        yield f"# TYPE {PASS} histogram"
-        for kind, durations in self.passes.items():
-            yield from durations.lines(PASS, f'operation_type="{kind}"')
+        yield from prometheus.histograms(START, [({}, self.starts)])
+        passes = [({"operation_type": kind}, each) for kind, each in self.passes.items()]
+        yield from prometheus.histograms(PASS, passes)

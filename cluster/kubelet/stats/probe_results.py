@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
-from cluster.kubelet.stats.exposition import TYPE
-from cluster.machinery.histogram import Histogram
+from actors import prometheus
+from actors.prometheus import Histogram
 from cluster.machinery.meta import Object
 
 _TOTAL, _DURATION = "prober_probe_total", "prober_probe_duration_seconds"
@@ -31,27 +31,25 @@ class ProbeResults:
 async def page(pods: Iterable[tuple[Object, ProbeResults]]) -> tuple[bytes, str]:
     """Format the results of these pods as Prometheus text."""
     known = list(pods)
-    lines = [f"# HELP {_TOTAL} Probes of containers, by their result.", f"# TYPE {_TOTAL} counter"]
-    lines += [line for pod, results in known for line in _counts(pod, results)]
-    lines += [f"# HELP {_DURATION} How long probes took that succeeded."]
-    lines += [f"# TYPE {_DURATION} histogram"]
-    lines += [line for pod, results in known for line in _durations(pod, results)]
-    return ("\n".join(lines) + "\n").encode(), TYPE
+    counts = [
+        ({**_labels(pod, container, kind), "pod_uid": pod["metadata"]["uid"], "result": result}, n)
+        for pod, results in known
+        for (container, kind, result), n in results.counts.items()
+    ]
+    durations = [
+        (_labels(pod, container, kind), histogram)
+        for pod, results in known
+        for (container, kind), histogram in results.durations.items()
+    ]
+    lines = prometheus.family(_TOTAL, "counter", counts, "Probes of containers, by their result.")
+    lines += prometheus.histograms(_DURATION, durations, "How long probes took that succeeded.")
+    return prometheus.page(lines).encode(), prometheus.CONTENT_TYPE
 
 
-def _counts(pod: Object, results: ProbeResults) -> Iterator[str]:
-    uid = pod["metadata"]["uid"]
-    for (container, kind, result), count in results.counts.items():
-        labels = f'{_labels(pod, container, kind)},pod_uid="{uid}",result="{result}"'
-        yield f"{_TOTAL}{{{labels}}} {count}"
-
-
-def _durations(pod: Object, results: ProbeResults) -> Iterator[str]:
-    for (container, kind), durations in results.durations.items():
-        yield from durations.lines(_DURATION, _labels(pod, container, kind))
-
-
-def _labels(pod: Object, container: str, kind: str) -> str:
-    metadata = pod["metadata"]
-    whose = f'namespace="{metadata.get("namespace", "default")}",pod="{metadata["name"]}"'
-    return f'container="{container}",{whose},probe_type="{kind.capitalize()}"'
+def _labels(pod: Object, container: str, kind: str) -> dict[str, str]:
+    return {
+        "container": container,
+        "namespace": pod["metadata"].get("namespace", "default"),
+        "pod": pod["metadata"]["name"],
+        "probe_type": kind.capitalize(),
+    }
