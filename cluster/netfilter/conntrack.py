@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import errno
 import socket
-import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cluster.netfilter import nfnetlink
-from cluster.netfilter.nfnetlink import attributes
+from cluster.netfilter import netlink
+from cluster.netfilter.netlink import attributes
 
 _GET, _DELETE = 0x101, 0x102
 _ORIGINAL, _REPLY = 1, 2
@@ -22,6 +21,7 @@ _ADDRESSES, _PORTS = 1, 2
 _FROM = {socket.AF_INET: 1, socket.AF_INET6: 3}
 _TO = {socket.AF_INET: 2, socket.AF_INET6: 4}
 _PROTOCOL, _TO_PORT = 1, 3
+_GONE = (errno.ENOENT,)
 
 
 @dataclass(frozen=True)
@@ -37,30 +37,14 @@ class Flow:
 
 def forget(is_stale: Callable[[Flow], bool]) -> int:
     """Delete stale flows in this thread's namespace and return their count. Raises OSError."""
-    with nfnetlink.Socket() as kernel:
-        stale = [flow for flow in _flows(kernel) if is_stale(flow)]
+    with netlink.Socket(netlink.NETFILTER) as kernel:
+        entries = kernel.dump(_GET, netlink.netfilter_header(), _GONE)
+        flows = (_flow(netlink.netfilter_attributes(entry)) for entry in entries)
+        stale = [flow for flow in flows if flow is not None and is_stale(flow)]
         for flow in stale:
-            _delete(kernel, flow)
+            body = netlink.netfilter_header(family=flow.family) + flow.original
+            kernel.change(_DELETE, body, ignore=_GONE)
     return len(stale)
-
-
-def _flows(kernel: nfnetlink.Socket) -> Iterator[Flow]:
-    kernel.ask(_GET, nfnetlink.DUMP, b"")
-    while True:
-        for kind, body in kernel.messages():
-            if kind == nfnetlink.DONE:
-                return
-            if kind == nfnetlink.ERROR:
-                nfnetlink.check(body, errno.ENOENT)
-            elif (flow := _flow(nfnetlink.content(body))) is not None:
-                yield flow
-
-
-def _delete(kernel: nfnetlink.Socket, flow: Flow) -> None:
-    """Delete an entry, unless it has already expired."""
-    kernel.ask(_DELETE, nfnetlink.ACK, flow.original, family=flow.family)
-    for _, body in kernel.messages():
-        nfnetlink.check(body, errno.ENOENT)
 
 
 def _flow(parts: dict[int, bytes]) -> Flow | None:
@@ -72,7 +56,7 @@ def _flow(parts: dict[int, bytes]) -> Flow | None:
     asked, answering = attributes(original[_ADDRESSES]), attributes(reply[_ADDRESSES])
     family = socket.AF_INET if _TO[socket.AF_INET] in asked else socket.AF_INET6
     address = str(ip_address(asked[_TO[family]]))
-    whole = struct.pack("=HH", 4 + len(parts[_ORIGINAL]), 0x8000 | _ORIGINAL) + parts[_ORIGINAL]
+    whole = netlink.attribute(netlink.NESTED | _ORIGINAL, parts[_ORIGINAL])
     from_ports = attributes(reply[_PORTS])
     at = str(ip_address(answering[_FROM[family]])), _port(from_ports[_TO_PORT - 1])
     return Flow((address, _port(ports[_TO_PORT])), at, family, whole)

@@ -12,7 +12,7 @@ import socket
 from collections.abc import Set
 
 from cluster.netfilter import interfaces
-from cluster.netfilter.netlink import Netlink
+from cluster.netfilter.rtnetlink import Netlink
 
 log = logging.getLogger(__name__)
 

@@ -13,12 +13,12 @@ from ipaddress import IPv6Address, IPv6Network
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV6
 from cluster.netfilter import machine_routes
-from cluster.netfilter.netlink import Netlink
+from cluster.netfilter.rtnetlink import Netlink
 
 _ALLOWED = "/proc/sys/net/ipv6/conf/{}/proxy_ndp"
 
 
-def answer_for(wanted: Iterable[str], pool: Sequence[str]) -> None:
+def set_proxied(wanted: Iterable[str], pool: Sequence[str]) -> None:
     """Announce exactly these addresses among those in the pool's ranges. Raises OSError."""
     ranges = [IPv6Network(each) for each in ip_families.among(pool, IPV6)]
     if not ranges:
@@ -26,14 +26,14 @@ def answer_for(wanted: Iterable[str], pool: Sequence[str]) -> None:
     asked = {each for each in ip_families.among(wanted, IPV6) if _is_in(each, ranges)}
     links = {each: link for each in asked if (link := _link_of(each))}
     with Netlink() as own:
-        now = {each for each in own.answered_for() if _is_in(each[0], ranges)}
+        now = {each for each in own.ndp_proxies() if _is_in(each[0], ranges)}
         new = {(address, own.index(link)) for address, link in links.items()}
         for address, index in now - new:
-            own.answer_no_more_for(address, index)
+            own.remove_ndp_proxy(address, index)
         for link in {*links.values()}:
             _allow(link)
         for address, index in new - now:
-            own.answer_for(address, index)
+            own.add_ndp_proxy(address, index)
 
 
 def _is_in(address: str, ranges: Iterable[IPv6Network]) -> bool:

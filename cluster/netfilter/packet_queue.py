@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from cluster.netfilter import ip_packets, nfnetlink
+from cluster.netfilter import ip_packets, netlink
 from cluster.netfilter.netlink import attribute
 
 INPUT, POSTROUTING = 1, 4
@@ -44,7 +44,8 @@ class PacketQueue:
     """A queue in this thread's network namespace. Raises OSError if the number is in use."""
 
     def __init__(self, number: int) -> None:
-        self._number, self._socket = number, nfnetlink.Socket()
+        self._header = netlink.netfilter_header(resource=number)
+        self._socket = netlink.Socket(netlink.NETFILTER)
         try:
             self._bind()
         except OSError:
@@ -60,7 +61,7 @@ class PacketQueue:
         body = attribute(_COMMAND, struct.pack("!BxH", _BIND, 0))
         body += attribute(_PARAMETERS, struct.pack("!IB", _COPY_BYTES, _COPY_PACKET))
         body += attribute(_LONGEST, struct.pack("!I", MOST_PACKETS))
-        self._socket.ask(_CONFIGURE, 0, body, number=self._number)
+        self._socket.request(_CONFIGURE, self._header + body)
         self._socket.setblocking(False)
         for packet in self.packets(1):  # An error is reported immediately.
             self.decide(packet.id, passes=True)
@@ -77,9 +78,9 @@ class PacketQueue:
     def _read(self) -> Iterator[Packet]:
         for kind, body in self._socket.messages():
             if kind == _PACKET:
-                yield _packet(nfnetlink.content(body))
-            elif kind == nfnetlink.ERROR:
-                nfnetlink.check(body, errno.ENOENT)  # ENOENT: the packet's link was removed.
+                yield _packet(netlink.netfilter_attributes(body))
+            elif kind == netlink.ERROR:
+                netlink.check(body, (errno.ENOENT,))  # ENOENT: the packet's link was removed.
 
     def decide(self, packet_id: int, *, passes: bool, data: bytes = b"", mark: int = 0) -> None:
         """Accept or drop a packet. `data` and `mark` replace the packet's own if they are given."""
@@ -88,7 +89,7 @@ class PacketQueue:
             body += attribute(_MARK, struct.pack("!I", mark))
         if data:
             body += attribute(_PAYLOAD, data)
-        self._socket.ask(_VERDICT, 0, body, number=self._number)
+        self._socket.request(_VERDICT, self._header + body)
 
     def close(self) -> None:
         """Close the queue, which drops the packets that have no verdict."""

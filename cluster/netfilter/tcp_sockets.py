@@ -5,13 +5,13 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from cluster.netfilter import nfnetlink
+from cluster.netfilter import netlink
 
-_SOCK_DIAG, _LIST, _DESTROY = 4, 20, 21
+_LIST, _DESTROY = 20, 21
 _OPEN = sum(1 << state for state in (1, 2, 3, 8))
 """ESTABLISHED, SYN_SENT, SYN_RECV and CLOSE_WAIT."""
 _ID_BYTES = 48
@@ -25,39 +25,30 @@ class Connection(NamedTuple):
 
 def reset(is_chosen: Callable[[Connection], bool]) -> None:
     """Abort the chosen connections: both ends get an error. Raises OSError."""
-    with nfnetlink.Socket(_SOCK_DIAG) as kernel:
+    with netlink.Socket(netlink.SOCK_DIAG) as kernel:
         for family in (socket.AF_INET, socket.AF_INET6):
-            for socket_id in [*_list(kernel, family)]:
+            for socket_id in _list(kernel, family):
                 if is_chosen(_connection(family, socket_id)):
                     _destroy(kernel, family, socket_id)
 
 
 def check_reset() -> None:
     """Raise OSError if the kernel cannot reset connections. No socket has the id that is tried."""
-    with nfnetlink.Socket(_SOCK_DIAG) as kernel:
+    with netlink.Socket(netlink.SOCK_DIAG) as kernel:
         _destroy(kernel, socket.AF_INET, bytes(_ID_BYTES))
 
 
-def _send(kernel: nfnetlink.Socket, kind: int, flags: int, family: int, socket_id: bytes) -> None:
-    kernel.request(
-        kind, flags, struct.pack("=BBxxI", family, socket.IPPROTO_TCP, _OPEN) + socket_id
-    )
+def _request(family: int, socket_id: bytes) -> bytes:
+    return struct.pack("=BBxxI", family, socket.IPPROTO_TCP, _OPEN) + socket_id
 
 
-def _list(kernel: nfnetlink.Socket, family: int) -> Iterator[bytes]:
-    _send(kernel, _LIST, nfnetlink.DUMP, family, bytes(_ID_BYTES))
-    while True:
-        for kind, body in kernel.messages():
-            if kind in (nfnetlink.DONE, nfnetlink.ERROR):
-                nfnetlink.check(body)
-                return
-            yield body[4 : 4 + _ID_BYTES]
+def _list(kernel: netlink.Socket, family: int) -> list[bytes]:
+    found = kernel.dump(_LIST, _request(family, bytes(_ID_BYTES)))
+    return [body[4 : 4 + _ID_BYTES] for body in found]
 
 
-def _destroy(kernel: nfnetlink.Socket, family: int, socket_id: bytes) -> None:
-    _send(kernel, _DESTROY, nfnetlink.ACK, family, socket_id)
-    for _, body in kernel.messages():
-        nfnetlink.check(body, errno.ENOENT)
+def _destroy(kernel: netlink.Socket, family: int, socket_id: bytes) -> None:
+    kernel.change(_DESTROY, _request(family, socket_id), ignore=(errno.ENOENT,))
 
 
 def _connection(family: int, socket_id: bytes) -> Connection:

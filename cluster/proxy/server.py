@@ -162,7 +162,7 @@ class Proxy:
         """Announce IPv6 load balancer addresses, if this node serves the host's addresses."""
         pool = self._settings.load_balancers if self._settings.for_machine else ()
         try:
-            neighbours.answer_for(hosts, pool)
+            neighbours.set_proxied(hosts, pool)
         except OSError as error:
             log.warning("failed to announce IPv6 load balancer addresses: %s", error)
 

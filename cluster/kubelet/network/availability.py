@@ -6,7 +6,7 @@ import os
 import threading
 
 from cluster.kubelet.runtimes.helpers import linux
-from cluster.netfilter.netlink import Netlink
+from cluster.netfilter.rtnetlink import Netlink
 
 _FORWARDING = "/proc/sys/net/ipv4/ip_forward"
 _IPV6_OFF = "/proc/sys/net/ipv6/conf/all/disable_ipv6"

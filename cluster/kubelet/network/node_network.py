@@ -31,7 +31,7 @@ from cluster.netfilter import (
 )
 from cluster.netfilter.families import V6
 from cluster.netfilter.machine_routes import REJECTED
-from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
+from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 
 log = logging.getLogger(__name__)
 
@@ -165,7 +165,7 @@ def clear(data_dir: str) -> None:
         for address in gateways(known.pod_cidr):
             node.remove_address(address, LOOPBACK)
         if not _has_other_nodes(known):
-            neighbours.answer_for((), known.load_balancers)
+            neighbours.set_proxied((), known.load_balancers)
             if known.name_server:
                 node.remove_address(known.name_server, LOOPBACK)
             if known.overlay:

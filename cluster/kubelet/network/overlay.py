@@ -20,7 +20,7 @@ from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, Informer
 from cluster.kubelet.network.pod_networks import PREFIX, gateway, gateways
 from cluster.machinery import ip_families
-from cluster.netfilter.netlink import Netlink, Route
+from cluster.netfilter.rtnetlink import Netlink, Route
 
 log = logging.getLogger(__name__)
 
@@ -133,7 +133,7 @@ def lead(
             own.remove_route(_route(pods, index, gateways))
         for pods, machine in wanted.items():
             hardware = hardware_address(machine)
-            own.add_far_end(hardware, machine, index)
+            own.add_vxlan_peer(hardware, machine, index)
             own.add_neighbour(gateway(pods), hardware, index)
             own.add_route(_route(pods, index, gateways))
 

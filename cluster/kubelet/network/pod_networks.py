@@ -17,7 +17,7 @@ from cluster.kubelet.network import namespaces
 from cluster.kubelet.runtimes.helpers import linux, sysctl
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV6
-from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
+from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 
 LINK = "eth0"
 PREFIX = "rk"

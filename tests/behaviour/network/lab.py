@@ -31,7 +31,7 @@ from cluster.kubelet.network.pod_networks import PodNetworks, gateway, gateways,
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import ip_families, meta
 from cluster.machinery.ip_families import IPV4, IPV6
-from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
+from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 from cluster.proxy import modes, rules, service_checks
 from cluster.proxy.locality import Ranges
 from cluster.proxy.owned_rules import OwnedRules

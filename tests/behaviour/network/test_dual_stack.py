@@ -136,11 +136,11 @@ def test_machines_of_the_network_find_a_load_balancer_while_there_is_one(
     balanced = {"loadBalancer": {"ingress": [{"ip": address}]}}
     dual_stack.apply(service(SERVICE_IPV6, status=balanced), endpoints(*pods))
 
-    async def answer_for(*wanted: str) -> None:
-        neighbours.answer_for(wanted, [BALANCERS])
+    async def set_proxied(*wanted: str) -> None:
+        neighbours.set_proxied(wanted, [BALANCERS])
 
-    dual_stack.lab.run(answer_for(SERVICE_IPV6, address))
+    dual_stack.lab.run(set_proxied(SERVICE_IPV6, address))
     assert reached(dual_stack, "outside", address) == set(pods)
-    dual_stack.lab.run(answer_for())
+    dual_stack.lab.run(set_proxied())
     with pytest.raises(OSError, match=r"timed out|No route"):
         dual_stack.lab.ask("outside", "fd00:52::9", 80, patience_s=0.2)

@@ -35,8 +35,8 @@ from cluster.kubelet.runtimes.process import ProcessRuntime
 from cluster.netfilter import command, interfaces, iptables, machine_routes, neighbours
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.netfilter.iptables import Hook
-from cluster.netfilter.netlink import LOOPBACK, Netlink, Route
 from cluster.netfilter.objects import Objects
+from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 from cluster.proxy import modes
 
 WHY_NOT, WITHOUT_IPV6 = availability.why_not(), availability.why_not_ipv6()
@@ -352,7 +352,7 @@ def test_what_the_nodes_of_a_machine_have_together_goes_with_the_last(tmp_path: 
 
     def shared() -> set[str]:
         with Netlink() as own:
-            answered = {address for address, _ in own.answered_for()}
+            answered = {address for address, _ in own.ndp_proxies()}
         return answered | {a for _, a in interfaces.addresses_ipv6() if a == name_server}
 
     def work() -> None:
@@ -372,7 +372,7 @@ def test_what_the_nodes_of_a_machine_have_together_goes_with_the_last(tmp_path: 
                 name_server=name_server,
             )
             node_network.set_up(str(tmp_path / str(number)), wanted)
-        neighbours.answer_for([balanced], [pool])
+        neighbours.set_proxied([balanced], [pool])
         node_network.clear(str(tmp_path / "1"))
         assert shared() == {balanced, name_server}
         node_network.clear(str(tmp_path / "2"))
