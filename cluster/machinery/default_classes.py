@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cluster.machinery import volume_matching
 from cluster.machinery.meta import Object
 
 STORAGE = (
@@ -11,7 +12,6 @@ STORAGE = (
     "storageclass.beta.kubernetes.io/is-default-class",
 )
 INGRESS = ("ingressclass.kubernetes.io/is-default-class",)
-_STORAGE_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
 def is_default(class_: Object, markers: Iterable[str]) -> bool:
@@ -29,5 +29,5 @@ def newest(classes: Iterable[Object], markers: Iterable[str]) -> str:
 
 def lacks_storage_class(claim: Object) -> bool:
     """Return whether a claim takes the default class. The empty name asks for no class."""
-    annotated = _STORAGE_CLASS_ANNOTATION in (claim["metadata"].get("annotations") or {})
+    annotated = volume_matching.annotated_class(claim) is not None
     return not annotated and (claim.get("spec") or {}).get("storageClassName") is None

@@ -7,10 +7,20 @@ from collections.abc import Iterable
 from cluster.machinery import meta, quantity, selectors
 from cluster.machinery.meta import Object
 
+CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+"""The legacy form of `storageClassName`."""
+
+
+def annotated_class(obj: Object) -> str | None:
+    """Return the legacy class annotation of a volume or claim, or None if it has none."""
+    name: str | None = ((obj.get("metadata") or {}).get("annotations") or {}).get(CLASS_ANNOTATION)
+    return name
+
 
 def class_of(obj: Object) -> str:
-    old = (obj["metadata"].get("annotations") or {}).get("volume.beta.kubernetes.io/storage-class")
-    return str(old or obj["spec"].get("storageClassName") or "")
+    """Return the storage class of a volume or claim. As upstream, the annotation has priority."""
+    name = annotated_class(obj)
+    return name if name is not None else str(obj["spec"].get("storageClassName") or "")
 
 
 def is_bound_to(volume: Object, claim: Object) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.machinery import meta
+from cluster.machinery import meta, volume_matching
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.defaulting import volumes
 from cluster.machinery.defaulting.values import default, part
@@ -109,12 +109,6 @@ def phase(obj: meta.Object) -> str:
     return str(obj.get("status", {}).get("phase", ""))
 
 
-def class_name(obj: meta.Object) -> str:
-    annotations = obj["metadata"].get("annotations") or {}
-    old = annotations.get("volume.beta.kubernetes.io/storage-class")
-    return str(old if old is not None else obj["spec"].get("storageClassName") or "")
-
-
 def row(obj: meta.Object, now_s: float) -> Cells:
     spec = obj["spec"]
     claim: dict[str, Any] = spec.get("claimRef") or {}
@@ -125,7 +119,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
         spec.get("persistentVolumeReclaimPolicy", ""),
         phase(obj),
         f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else "",
-        class_name(obj),
+        volume_matching.class_of(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         obj.get("status", {}).get("reason", ""),
         age(obj, now_s),

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from cluster.machinery import meta
+from cluster.machinery import meta, volume_matching
 from cluster.machinery.builtin.kind import BuiltIn
 from cluster.machinery.builtin.persistent_volume import (
     ATTRIBUTES_CLASS,
     VolumeStrategy,
-    class_name,
     phase,
     short_modes,
 )
@@ -52,7 +51,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
         spec.get("volumeName", ""),
         (status.get("capacity") or {}).get("storage", "0") if bound else "",
         short_modes(status.get("accessModes")) if bound else "",
-        class_name(obj),
+        volume_matching.class_of(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         age(obj, now_s),
         spec.get("volumeMode") or UNSET,

@@ -5,9 +5,8 @@ from __future__ import annotations
 from cluster.machinery import quantity
 from cluster.machinery.validation import claims, formats
 from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spec_of
+from cluster.machinery.volume_matching import CLASS_ANNOTATION, annotated_class
 
-CLASS = "volume.beta.kubernetes.io/storage-class"
-"""The legacy form of `storageClassName`."""
 _SPEC_WRONG = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for "
     "bound claims"
@@ -31,17 +30,12 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
         errors.forbidden(f"spec.{name}", f"{text}not nil")
 
 
-def _class_annotation(obj: Object) -> str | None:
-    value: str | None = ((obj.get("metadata") or {}).get("annotations") or {}).get(CLASS)
-    return value
-
-
 def _annotation(new: Object, old: Object, errors: ErrorList) -> None:
     """Forbid changes to the class annotation, except for moving it to the field."""
-    now, was = _class_annotation(new), _class_annotation(old)
+    now, was = annotated_class(new), annotated_class(old)
     moved = now is None and was is not None and spec_of(new).get("storageClassName") == was
     if (now or "") != (was or "") and not (moved and spec_of(old).get("storageClassName") is None):
-        errors.invalid(f"metadata.annotations.{CLASS}", now or "", IMMUTABLE)
+        errors.invalid(f"metadata.annotations.{CLASS_ANNOTATION}", now or "", IMMUTABLE)
 
 
 def _given(spec: Object) -> Object:
@@ -50,7 +44,7 @@ def _given(spec: Object) -> Object:
 
 def _fixed(new: Object, old: Object) -> Object:
     """The new spec, with the old one's values where a change is allowed."""
-    after, before, was = {**spec_of(new)}, spec_of(old), _class_annotation(old)
+    after, before, was = {**spec_of(new)}, spec_of(old), annotated_class(old)
     free = [] if before.get("volumeName") else ["volumeName"]
     if before.get("storageClassName") is None and was in (None, after.get("storageClassName")):
         free.append("storageClassName")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from cluster.machinery.volume_matching import CLASS_ANNOTATION
 from cluster.machinery.warnings import node_labels, pods, volumes
 from cluster.machinery.warnings.found import Found, Object
 
-_CLASS = "volume.beta.kubernetes.io/storage-class"
 _OPTIONS = "volume.beta.kubernetes.io/mount-options"
 _SILENT = ("flocker", "quobyte")
 """Removed plugins that cause a warning only in pods."""
@@ -27,7 +27,7 @@ def _annotation(obj: Object, key: str, text: str, found: Found) -> None:
 def of_claim(claim: Object, found: Found) -> None:
     """Warn about the deprecated class annotation and fractional bytes."""
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
-    _annotation(claim, _CLASS, text, found)
+    _annotation(claim, CLASS_ANNOTATION, text, found)
     volumes.claim_spec(claim.get("spec") or {}, "spec", found)
 
 
@@ -35,7 +35,7 @@ def of_volume(volume: Object, found: Found) -> None:
     """Warn about deprecated annotations, policies, labels and sources."""
     spec = volume.get("spec") or {}
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
-    _annotation(volume, _CLASS, text, found)
+    _annotation(volume, CLASS_ANNOTATION, text, found)
     text = 'deprecated since v1.31; use "mountOptions" attribute instead'
     _annotation(volume, _OPTIONS, text, found)
     if spec.get("persistentVolumeReclaimPolicy") == "Recycle":
