@@ -145,7 +145,7 @@ class ResponseEncoder:
             self.resource.api_version.encode(),
             json_codec.encode(list_meta),
         )
-        rest = [b",{"] * (2 * len(items))
+        rest: list[bytes | memoryview] = [b",{"] * (2 * len(items))
         rest[:1] = [b"{"] if items else []
         rest[1::2] = self._without_kind(items)
         rest.append(b"]}\n")
@@ -153,13 +153,16 @@ class ResponseEncoder:
             return Response(200, head, self.wanted.content_type, rest=rest)
         return self._bytes(200, b"".join((head, *rest)))
 
-    def _without_kind(self, items: Sequence[bytes]) -> list[bytes]:
-        """Strip each item's opening brace and, for built-in kinds, its kind and apiVersion."""
+    def _without_kind(self, items: Sequence[bytes]) -> list[memoryview]:
+        """Strip each item's opening brace and, for built-in kinds, its kind and apiVersion.
+
+        The views copy nothing, so a long list needs little memory while it is sent.
+        """
         kind, version = self.resource.kind, self.resource.api_version
         head = b'{"kind":"%b","apiVersion":"%b",' % (kind.encode(), version.encode())
         if resources.for_kind(version, kind) is None:
-            return [item[1:] for item in items]
-        return [item[len(head) if item.startswith(head) else 1 :] for item in items]
+            return [memoryview(item)[1:] for item in items]
+        return [memoryview(item)[len(head) if item.startswith(head) else 1 :] for item in items]
 
     def _table(self, objects: Iterable[Any], list_meta: dict[str, Any]) -> dict[str, Any]:
         return printing.table(

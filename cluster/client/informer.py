@@ -7,8 +7,9 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from actors.tasks import Tasks, alongside
+from cluster.client import sharing
 from cluster.client.paths import resource_of
-from cluster.client.reflector import Reflector
+from cluster.client.reflector import Reflector, lean
 from cluster.client.rest import Client, Named, Object
 from cluster.machinery import meta
 
@@ -23,6 +24,9 @@ class Informer:
 
     Handlers receive ("add", None, new), ("update", old, new) or ("delete", old, None), and must
     return quickly. An exception in a handler is logged and does not affect the other handlers.
+
+    `reduce` can drop unused fields before an object is cached. With `compact`, pods and nodes share
+    their equal parts, so that modifying one cached object would also modify others.
     """
 
     def __init__(
@@ -35,6 +39,8 @@ class Informer:
         indexers: Mapping[str, Indexer] | None = None,
         *,
         metadata_only: bool = False,
+        reduce: Callable[[Object], Object] = lean,
+        compact: bool = False,
     ) -> None:
         self.resource = resource_of(resource)
         self._indexers = dict(indexers or {})
@@ -49,8 +55,10 @@ class Informer:
             "field_selector": field_selector,
             "metadata_only": metadata_only,
         }
+        if compact and self.resource.group_resource in sharing.RESOURCES:
+            reduce = _followed_by(reduce, sharing.Sharing())
         self.reflector = Reflector(
-            client, self.resource, namespace, selectors, self._replace, self._apply
+            client, self.resource, namespace, selectors, self._replace, self._apply, reduce
         )
 
     def start(self) -> None:
@@ -169,6 +177,12 @@ class Informer:
         except Exception:
             log.exception("index of %s failed", self.resource.group_resource)
             return ()
+
+
+def _followed_by(
+    first: Callable[[Object], Object], second: Callable[[Object], Object]
+) -> Callable[[Object], Object]:
+    return lambda obj: second(first(obj))
 
 
 def _version(obj: Object | None) -> str | None:

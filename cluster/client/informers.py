@@ -15,10 +15,10 @@ Object = dict[str, object]
 
 
 class Informers:
-    """Creates informers on demand and starts them immediately."""
+    """Creates informers on demand and starts them immediately. See `Informer` for `compact`."""
 
-    def __init__(self, client: Client) -> None:
-        self._client = client
+    def __init__(self, client: Client, *, compact: bool = False) -> None:
+        self._client, self._compact = client, compact
         self._informers: dict[tuple[str, str, bool], Informer] = {}
 
     def of(
@@ -28,7 +28,11 @@ class Informers:
         key = f"{kind.api_version}/{kind.plural}", field_selector, metadata_only
         if key not in self._informers:
             self._informers[key] = Informer(
-                self._client, kind, field_selector=field_selector, metadata_only=metadata_only
+                self._client,
+                kind,
+                field_selector=field_selector,
+                metadata_only=metadata_only,
+                compact=self._compact,
             )
             self._informers[key].start()
         return self._informers[key]

@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 RETRY_S = 0.1, 5.0
 
 
-def _lean(obj: Object) -> Object:
+def lean(obj: Object) -> Object:
     """Remove managedFields, often half of an object. The server keeps them over an update."""
     obj["metadata"].pop("managedFields", None)
     return obj
@@ -43,7 +43,7 @@ class Reflector:
         selectors: dict[str, Any],
         replace: Callable[[list[Any]], None],
         apply: Callable[[str, Any], None],
-        reduce: Callable[[Object], Any] = _lean,
+        reduce: Callable[[Object], Any] = lean,
     ) -> None:
         self._client = client
         self._resource = resource

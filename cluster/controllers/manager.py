@@ -153,6 +153,7 @@ class ControllerManager(Manager):
     """Runs the selected controllers, except those whose settings are missing."""
 
     lease_name = "kube-controller-manager"
+    compact_caches = True
 
     def __init__(self) -> None:
         super().__init__(self.lease_name, CONTROLLERS)

@@ -51,6 +51,9 @@ class Manager(Elected):
     controller acts as its own account), and whatever the controllers read from `context.config`.
     """
 
+    compact_caches = False
+    """Whether cached pods and nodes share their equal parts. See `Informer`."""
+
     def __init__(self, name: str, kinds: Sequence[type[Controller]]) -> None:
         super().__init__()
         self.lease_name = name
@@ -70,7 +73,7 @@ class Manager(Elected):
 
     async def lead(self, client: Client) -> None:
         """Run with new informers, so that a new leader never acts on a stale cache."""
-        informers = Informers(client)
+        informers = Informers(client, compact=self.compact_caches)
         try:
             await self.work(Context(client, self._seams, informers, self._config), self._kinds)
         finally:

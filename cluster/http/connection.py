@@ -316,7 +316,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.write(head)
             write_pieces(self._transport, body)
 
-    async def _write_rest(self, rest: Sequence[bytes]) -> None:
+    async def _write_rest(self, rest: Sequence[bytes | memoryview]) -> None:
         """Write a large body in pieces, yielding to other connections.
 
         For a slow client, no more data is encrypted than the buffer holds.

@@ -144,7 +144,7 @@ class Response:
     body: bytes
     content_type: str = "application/json"
     headers: dict[str, str] = field(default_factory=dict)
-    rest: Sequence[bytes] = ()
+    rest: Sequence[bytes | memoryview] = ()
     passed_on: bool = False
     """Whether the response was proxied from another server and must not be changed."""
 

@@ -24,7 +24,7 @@ def write_pieces(transport: asyncio.Transport, data: bytes) -> None:
         transport.write(view[start : start + PIECE_BYTES])
 
 
-def joined(parts: Sequence[bytes]) -> Iterator[bytes]:
+def joined(parts: Sequence[bytes | memoryview]) -> Iterator[bytes]:
     """Join parts into pieces of at most `PIECE_BYTES`, unless a single part is longer."""
     ends = list(accumulate(map(len, parts)))
     start = written = 0

@@ -70,7 +70,7 @@ class Term:
         }
         informers = []
         for resource, handler in handlers.items():
-            informer = Informer(client, resource)
+            informer = Informer(client, resource, compact=True)
             informer.subscribe(handler)
             informers.append(informer)
         return informers

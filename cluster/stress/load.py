@@ -119,6 +119,6 @@ class Population:
         target = with_query(path(self._resource, NAMESPACE), {"labelSelector": self._selector})
         stream = await self._session.client.stream("GET", target)
         try:
-            return len(await stream.read())
+            return sum([len(piece) async for piece in stream.chunks()])
         finally:
             stream.close()

@@ -13,6 +13,7 @@ READY, STARTED = "Ready", "ContainersStarted"
 CONDITIONS = (
     "PodScheduled", "Initialized", "PodReadyToStartContainers", STARTED, "ContainersReady", READY,
 )  # fmt: skip
+_METADATA = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp", "labels")
 
 
 @dataclass
@@ -78,6 +79,25 @@ class PodTracker:
             times.deleted_s = now_s
         if not new or READY in times.latencies_s:
             del self.starting[key]
+
+
+def essentials(pod: Object) -> Object:
+    """Return only the fields that a tracker reads."""
+    metadata, status = pod["metadata"], pod.get("status") or {}
+    return {
+        "metadata": {name: metadata[name] for name in _METADATA if name in metadata},
+        "status": {
+            "phase": status.get("phase", ""),
+            "conditions": [
+                {"type": each["type"], "status": each["status"]}
+                for each in status.get("conditions") or ()
+            ],
+            "containerStatuses": [
+                {"state": dict.fromkeys(each.get("state") or ())}
+                for each in status.get("containerStatuses") or ()
+            ],
+        },
+    }
 
 
 def _reached(pod: Object) -> Iterable[str]:

@@ -17,7 +17,7 @@ from cluster.chaos.verdict import Observed, Row
 from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.machinery.status import ApiError
 from cluster.stress import verdict
-from cluster.stress.pod_tracker import PodTracker
+from cluster.stress.pod_tracker import PodTracker, essentials
 from cluster.stress.session import Aborted, Session
 
 PROGRESS_S, REQUEST_S = 5.0, 60.0
@@ -45,7 +45,9 @@ async def run(
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
     session, tasks, seen = Session(client, run_id), Tasks(), Observed(time.monotonic())
-    informer = Informer(client, "pods", label_selector=session.selector)
+    informer = Informer(
+        client, "pods", label_selector=session.selector, reduce=essentials, compact=True
+    )
     informer.subscribe(workload.tracker.on_event)
     informer.start()
     tasks.keep("stress", lambda: _report_progress(workload, session, say))

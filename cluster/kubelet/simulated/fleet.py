@@ -60,7 +60,9 @@ class Fleet:
         settings = read(FleetSettings, config)
         self._name = settings.name
         client, beating = (self._client(seams, settings.client) for _ in range(2))
-        self._nodes = Informer(client, "nodes", label_selector=f"{FLEET}={self._name}")
+        self._nodes = Informer(
+            client, "nodes", label_selector=f"{FLEET}={self._name}", compact=True
+        )
         host = settings.address
         self._pods = Pods(client, seams, self._nodes, host, lambda: self._rules)
         tls = settings.tls or {}

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from actors.seams import Seams
 from cluster.client import Client, EventRecorder, Informer, WorkQueue
 from cluster.client.pods import is_gone, patch_status, remove_now
+from cluster.client.sharing import share
 from cluster.client.workers import Workers
 from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.pods import admission, pod_status, pod_worker
@@ -71,6 +72,7 @@ class Pods:
             "pods",
             field_selector="spec.nodeName!=",
             indexers={"node": lambda pod: [_node_of(pod)]},
+            compact=True,
         )
         self._queue = WorkQueue(seams.clock, first_backoff_s=0.1, max_backoff_s=10.0, limit=LIMIT)
         self._workers = Workers("pod", self._queue, self._reconcile, CONCURRENT)
@@ -195,6 +197,7 @@ class Pods:
         if record is None:
             record = self._records[key] = await self._take(pod)
         elif self._is_settled(pod, record):
+            share(record.life.status, pod["status"])  # Keep one copy of the reported status.
             return self._wait_s(record)
         record.behaviour = self._behaviour(pod, node)
         return await self._go_on(pod, record)

@@ -75,7 +75,7 @@ class NetworkPolicies:
         self._events.start()
         self._problems = ProblemEvents(self._events)
         self._policies = Informer(self._client, "networkpolicies.networking.k8s.io")
-        self._pods = Informer(self._client, "pods")
+        self._pods = Informer(self._client, "pods", compact=True)
         self._namespaces = Informer(self._client, "namespaces", metadata_only=True)
         lacking = settings.table and await asyncio.to_thread(nftables.why_not)
         if not settings.table or lacking:
