@@ -12,7 +12,7 @@ from cluster.apiserver.authn import impersonation
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz import attributes
 from cluster.apiserver.compression import compressed
-from cluster.apiserver.context import Call, Context, ServedResource
+from cluster.apiserver.context import Call, Context
 from cluster.apiserver.fairness import dispatcher
 from cluster.apiserver.fairness.dispatcher import FREE, Overloaded, Ticket
 from cluster.apiserver.handlers import (
@@ -32,6 +32,7 @@ from cluster.apiserver.handlers import (
 from cluster.apiserver.proxying import messages
 from cluster.apiserver.routing import Target
 from cluster.apiserver.security import Security
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.tracing.tracer import Tracer
 from cluster.http.messages import Headers, Request, Response, Stream
 from cluster.machinery import fencing, status

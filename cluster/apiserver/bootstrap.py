@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import defaulting, ip_families, meta
 from cluster.machinery.builtin.priority_class import SYSTEM_CLASSES
 from cluster.machinery.status import ApiError

@@ -10,7 +10,7 @@ import base64
 from pathlib import Path
 from typing import Any
 
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery.codec import yaml_codec
 from cluster.machinery.status import ApiError

@@ -5,63 +5,33 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Any
 
 from actors.seams import Seams
 from cluster.apiserver import bodies
 from cluster.apiserver.admission.chain import Chain, Operation, Review
+from cluster.apiserver.authn.service_accounts import Issuer
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.bodies import Object
-from cluster.apiserver.idle_applies import IdleApplies
+from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.kubelet_client import KubeletClient
+from cluster.apiserver.lookup import Lookup
 from cluster.apiserver.metrics import Metrics
 from cluster.apiserver.negotiation import CUSTOM, TYPED, ResponseFormat, wanted
 from cluster.apiserver.response_encoder import ResponseEncoder
 from cluster.apiserver.routing import Target
+from cluster.apiserver.served_resource import ServedResource
 from cluster.http.messages import Request
 from cluster.machinery import status, warnings
-from cluster.machinery.apply import BUILTIN, Versions
-from cluster.machinery.kinds import Kind
 from cluster.machinery.printing import Printer
 from cluster.machinery.resources import Resource
-from cluster.machinery.scale import WORKLOAD, ScalePaths
 from cluster.storage import offload
-from cluster.storage.feed import Feed, Progress
-from cluster.storage.listing import Lister
+from cluster.storage.feed import Feed
 from cluster.storage.registry import Change, Registry, Validator, Written
 
-if TYPE_CHECKING:
-    from cluster.apiserver.authn.service_accounts import Issuer
-    from cluster.apiserver.catalogue import Catalogue
-    from cluster.apiserver.handlers.watching import Session
-    from cluster.apiserver.lookup import Lookup
 
-
-@dataclass(frozen=True)
-class ServedResource:
-    """Everything about one served resource.
-
-    `form`, `printer`, `schema` (OpenAPI v3) and `stored_as` (the storage apiVersion) are unset for
-    built-in resources, which use the tables. `warning` is sent to every client that uses the
-    resource. `versions` holds the types for field management.
-    """
-
-    resource: Resource
-    registry: Registry
-    lister: Lister
-    progress: Progress
-    form: Kind | None = None
-    printer: Printer | None = None
-    scale: ScalePaths = WORKLOAD
-    warning: str = ""
-    schema: Object | None = None
-    versions: Versions = BUILTIN
-    stored_as: str = ""
-    idle_applies: IdleApplies = field(default_factory=IdleApplies, compare=False)
-
-
-class Watches(set["Session"]):
-    """The open watches."""
+class Watches(set[Any]):
+    """The sessions of the open watches, which `handlers.watching` adds and removes."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ import contextlib
 import hashlib
 
 from actors.seams import Seams
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, meta
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

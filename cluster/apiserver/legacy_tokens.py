@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from raftstore.errors import StoreError

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery.codec import json_codec
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError

@@ -12,7 +12,7 @@ from typing import Any
 
 from actors.seams import Seams
 from cluster.apiserver.bootstrap import NAMESPACE, SERVICE
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import defaulting, keys
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding

@@ -8,9 +8,9 @@ from functools import partial
 from typing import Any, Protocol
 
 from cluster.apiserver.catalogue import Catalogue
-from cluster.apiserver.context import ServedResource
 from cluster.apiserver.descriptions import Descriptions
 from cluster.apiserver.negotiation import JSON
+from cluster.apiserver.served_resource import ServedResource
 from cluster.http.accept import parse_accept
 from cluster.http.messages import Request, Response
 from cluster.machinery import openapi, status

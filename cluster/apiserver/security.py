@@ -40,12 +40,12 @@ from cluster.apiserver.authz.escalation import EscalationCheck
 from cluster.apiserver.authz.node import NodeAuthorizer
 from cluster.apiserver.authz.node_graph import NodeGraph
 from cluster.apiserver.authz.webhook import WebhookAuthorizer
-from cluster.apiserver.context import ServedResource
 from cluster.apiserver.fairness import bootstrap as fair_objects
 from cluster.apiserver.fairness.dispatcher import Fairness
 from cluster.apiserver.handlers.reviews import Reviews
 from cluster.apiserver.legacy_tokens import LegacyTokenUse
 from cluster.apiserver.lookup import Lookup
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery import jwt
 from cluster.storage.feed import Feed

@@ -39,7 +39,7 @@ from cluster.apiserver.app import App
 from cluster.apiserver.audit.recorder import Auditor
 from cluster.apiserver.authz import bootstrap as roles
 from cluster.apiserver.catalogue import Catalogue
-from cluster.apiserver.context import Context, ServedResource
+from cluster.apiserver.context import Context
 from cluster.apiserver.definitions.controller import DefinitionController
 from cluster.apiserver.definitions.installed import Parts
 from cluster.apiserver.definitions.manager import Definitions
@@ -53,6 +53,7 @@ from cluster.apiserver.kubelet_client import KubeletClient
 from cluster.apiserver.membership import REFRESH_S, Membership
 from cluster.apiserver.metrics import Metrics
 from cluster.apiserver.openapi import OpenApi
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.apiserver.tracing import configuration
 from cluster.apiserver.tracing.tracer import Tracer

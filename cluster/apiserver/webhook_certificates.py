@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ssl
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -17,11 +17,21 @@ from actors.seams import Seams
 from actors.tls import public_context
 from cluster.http.client_connection import Connection
 
-if TYPE_CHECKING:
-    from cluster.apiserver.webhooks import Endpoint
-
 SELF_SIGNED = 18
 """X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT."""
+
+
+class Endpoint(Protocol):
+    """A webhook's address, the name in its certificate, and its CAs."""
+
+    @property
+    def host(self) -> str: ...
+    @property
+    def port(self) -> int: ...
+    @property
+    def server_name(self) -> str: ...
+    @property
+    def ca_pem(self) -> str: ...
 
 
 async def vouched_for(seams: Seams, endpoint: Endpoint, error: ssl.SSLCertVerificationError) -> str:

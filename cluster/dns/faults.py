@@ -12,7 +12,7 @@ import socket
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import dnslib
 
@@ -23,9 +23,6 @@ from actors.settings import read
 from actors.tasks import alongside
 from cluster.dns import messages
 from cluster.machinery import ip_families, wildcards
-
-if TYPE_CHECKING:
-    from cluster.dns.server import Responder
 
 NO_ANSWER, DELAY, RANDOM = "NoAnswer", "Delay", "Random"
 _EFFECTS = (NO_ANSWER, DELAY, RANDOM, "SERVFAIL", "NXDOMAIN")
@@ -73,6 +70,12 @@ class _Rule:
             return False
         name = messages.name_of(query)
         return any(wildcards.matches(pattern, name) for pattern in self._patterns)
+
+
+class Responder(Protocol):
+    async def respond(
+        self, data: bytes, *, tcp: bool, aliases: int = 0, client: str = ""
+    ) -> bytes | None: ...
 
 
 class DnsFaults:

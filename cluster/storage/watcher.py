@@ -8,14 +8,11 @@ a batch, which is filtered and encoded once.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import Protocol, TypeVar
 
 from cluster.machinery import status
 from cluster.storage.entry import Change, EventType
 from cluster.storage.selection import Selection
-
-if TYPE_CHECKING:
-    from cluster.storage.cache import ResourceCache
 
 Make = Callable[[str, bytes], bytes]
 MAX_BATCH = 64
@@ -63,6 +60,18 @@ class Batch:
 Deliver = Callable[[Batch], None]
 
 
+class ChangeWindow(Protocol):
+    """The recent changes of a `ResourceCache`, numbered in sequence."""
+
+    first_sequence: int
+    end_sequence: int
+    changed_revision: int
+
+    def sequence_after(self, revision: int) -> int: ...
+    def batch(self, start: int, end: int, selection: Selection) -> tuple[Batch, int]: ...
+    def forget(self, watcher: Watcher) -> None: ...
+
+
 class Watcher:
     """`deliver` is called with what is selected, in order; `ended` once, at most.
 
@@ -71,7 +80,7 @@ class Watcher:
 
     def __init__(
         self,
-        cache: ResourceCache,
+        cache: ChangeWindow,
         selection: Selection,
         revision: int,
         deliver: Deliver,

@@ -10,8 +10,8 @@ from raftstore.grpc_server import frames
 from raftstore.grpc_server.flow import Credit, Outflow
 from raftstore.grpc_server.frames import Violation
 from raftstore.grpc_server.headers import EMPTY_TABLE, MAX_BYTES, HeaderReader, Headers
-from raftstore.grpc_server.limits import MAX_CONNECTION_BYTES, Budget, ClientConnection, PingPolicy
-from raftstore.grpc_server.stream import Stream
+from raftstore.grpc_server.limits import MAX_CONNECTION_BYTES, Budget, PingPolicy
+from raftstore.grpc_server.stream import Stream, StreamConnection
 
 MAX_STREAMS = 10_000
 MAX_UNSENT_BYTES = 64 << 20
@@ -20,7 +20,7 @@ MAX_LARGE_MESSAGES = 4
 _logger = logging.getLogger(__name__)
 
 
-class Connection(ClientConnection):
+class Connection(StreamConnection):
     """Calls `open_stream` for each request. `now` returns monotonic time in seconds."""
 
     def __init__(

@@ -3,26 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from raftstore.grpc_server import frames
+from raftstore.grpc_server.flow import Credit, Outflow
 from raftstore.grpc_server.headers import Headers, block
+from raftstore.grpc_server.limits import ClientConnection
 from raftstore.grpc_server.request import Request, next_signal
-
-if TYPE_CHECKING:
-    from raftstore.grpc_server.connection import Connection
 
 WINDOW_BYTES = frames.FIRST_WINDOW_BYTES
 """How much a client may send on a stream before the handler asks for it."""
 
 
+class StreamConnection(ClientConnection, ABC):
+    """The operations of an HTTP/2 connection that its streams use."""
+
+    outflow: Outflow
+    large_messages: Credit
+
+    @abstractmethod
+    def write_headers(self, number: int, flags: int, block: bytes) -> None: ...
+
+    @abstractmethod
+    def end(self, stream: Stream, trailers: bytes) -> None: ...
+
+    @abstractmethod
+    def reset(self, number: int, code: int) -> None: ...
+
+
 class Stream(Request):
     __slots__ = ("_room", "_trailers", "id", "receive_window", "unsent", "window")
-    connection: Connection
+    connection: StreamConnection
 
-    def __init__(self, connection: Connection, number: int, headers: Headers) -> None:
+    def __init__(self, connection: StreamConnection, number: int, headers: Headers) -> None:
         super().__init__(connection, headers)
         self.id = number
         self.window = connection.outflow.stream_window

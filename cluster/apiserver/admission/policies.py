@@ -14,7 +14,7 @@ from cluster.apiserver.admission.matching import Matcher
 from cluster.apiserver.admission.versions import Versions
 from cluster.apiserver.authz.attributes import Authorizer
 from cluster.apiserver.catalogue import Catalogue
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, selectors
 from cluster.machinery.cel import types
 from cluster.machinery.cel.admission import IN_POLICIES

@@ -10,7 +10,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery.status import ApiError
 from cluster.storage.encoding import Object

@@ -10,7 +10,7 @@ from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, meta, resources
 from cluster.machinery.apiservices import KEY, automanaged
 from cluster.machinery.apiservices.automanaged import Changes

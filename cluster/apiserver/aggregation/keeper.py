@@ -20,9 +20,9 @@ from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
 from cluster.apiserver.aggregation.registered import Registered
 from cluster.apiserver.aggregation.services import Unresolved
-from cluster.apiserver.context import ServedResource
 from cluster.apiserver.discovery import converted
 from cluster.apiserver.proxying.answers import BackendError
+from cluster.apiserver.served_resource import ServedResource
 from cluster.client.timeouts import timeout
 from cluster.machinery import meta
 from cluster.machinery.apiservices import AVAILABLE, ApiService

@@ -14,7 +14,7 @@ from typing import Any
 import yaml
 
 from cluster.apiserver.authz import rules
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 

@@ -14,8 +14,8 @@ from functools import partial
 from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.apiserver.context import ServedResource
 from cluster.apiserver.definitions.installed import Parts, build
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, meta
 from cluster.machinery.customresources import definition, names
 from cluster.machinery.status import ApiError

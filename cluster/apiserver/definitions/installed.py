@@ -9,8 +9,8 @@ from functools import cached_property
 
 from actors.seams import Seams
 from cluster.apiserver.admission.registered import Registered
-from cluster.apiserver.context import ServedResource
 from cluster.apiserver.definitions.forms import Converter, VersionForm
+from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.webhooks import WebhookClient
 from cluster.machinery import jsonpath, keys, resources, structural
 from cluster.machinery.apply.custom import Custom

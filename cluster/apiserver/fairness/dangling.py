@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from cluster.apiserver.context import ServedResource
+from cluster.apiserver.served_resource import ServedResource
 from cluster.machinery import keys, meta
 from cluster.machinery.meta import Object
 from cluster.storage.entry import Entry

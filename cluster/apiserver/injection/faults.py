@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Any, cast
 
 from actors.errors import ActorError
 from actors.injection import Evidence, Injection
-from cluster.apiserver.context import Call, Context, ServedResource
+from cluster.apiserver.context import Call, Context
 from cluster.apiserver.injection import rules
 from cluster.apiserver.injection.rules import Rule
 from cluster.apiserver.routing import Target
+from cluster.apiserver.served_resource import ServedResource
 from cluster.http.connection import HttpConnection
 from cluster.http.messages import Response
 from cluster.machinery import status

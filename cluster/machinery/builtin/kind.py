@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from cluster.machinery.meta import Object
 
-if TYPE_CHECKING:  # avoids an import cycle
+if TYPE_CHECKING:  # Importing their packages would import this module.
     from cluster.machinery.printing.columns import Printer
     from cluster.machinery.strategy import Strategy
     from cluster.machinery.validation.field import ErrorList

@@ -6,8 +6,10 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any
 
+import orjson
+
 from cluster.machinery import schema
-from cluster.machinery.codec import special, wire
+from cluster.machinery.codec import json_codec, special, wire
 from cluster.machinery.codec.layouts import (
     SCALARS,
     SPECIAL,
@@ -19,6 +21,7 @@ from cluster.machinery.codec.layouts import (
 from cluster.machinery.errors import BadRequest
 
 MAGIC = b"k8s\x00"
+_SCHEMA_PROPS = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
 MAX_DEPTH = 64
 """Maximum nesting of messages. Only JSON schemas are recursive."""
 _ENVELOPE_END = wire.delimited(3, b"") + wire.delimited(4, b"")
@@ -193,7 +196,7 @@ def _value(name: str, kind: int, value: wire.Value, depth: int) -> Any:
     if name in SCALARS:
         return _scalar(name, kind, value)
     if name in SPECIAL:
-        return special.decode(name, _bytes(value), depth)
+        return _form(name)[0](name, _bytes(value), depth)
     return decode_message(_bytes(value), name, depth + 1)
 
 
@@ -271,9 +274,80 @@ def _value_encoder(number: int, name: str) -> _Encoder:
         elif name == "bytes":
             data = special.base64_bytes(value)
         elif name in SPECIAL:
-            data = special.encode(name, value)
+            data = _form(name)[1](name, value)
         else:  # The encoder is looked up here, because JSON schemas are recursive.
             data = _message_encoder(name, "")(value)
         return tag + varint(len(data)) + data
 
     return delimited
+
+
+# Special messages that can contain other messages.
+
+
+def _decode_raw(_: str, data: bytes, depth: int) -> Any:
+    """Decode raw bytes, which hold JSON or a nested protobuf envelope."""
+    raw = special.as_bytes(special.by_number(data).get(1))
+    if raw.startswith(MAGIC):
+        if depth > MAX_DEPTH:
+            raise BadRequest("protobuf: the message is nested too deeply")
+        return decode(raw)
+    try:
+        return json_codec.loads(raw) if raw else None
+    except ValueError as error:
+        raise BadRequest(f"protobuf: invalid JSON: {error}") from error
+
+
+def _encode_raw(_: str, value: Any) -> bytes:
+    return wire.delimited(1, json_codec.escaped(orjson.dumps(value)))
+
+
+def _props(data: bytes, depth: int) -> dict[str, Any]:
+    return decode_message(data, _SCHEMA_PROPS, depth + 1)
+
+
+def _encoded_props(value: dict[str, Any]) -> bytes:
+    return encode_message(value, _SCHEMA_PROPS)
+
+
+def _decode_props_or(name: str, data: bytes, depth: int) -> Any:
+    """Decode a union of a schema and a list of schemas, a list of strings or a boolean."""
+    kind, many, allows = name.partition("PropsOr")[2], [], False
+    for number, _, value in wire.fields(data):
+        if (number == 2) == (kind == "Bool") and isinstance(value, bytes):
+            return _props(value, depth)
+        many.append(value)
+        allows = value == 1
+    if kind == "Bool":
+        return allows
+    return [
+        _props(special.as_bytes(v), depth) if kind == "Array" else wire.text(special.as_bytes(v))
+        for v in many
+    ]
+
+
+def _encode_props_or(name: str, value: Any) -> bytes:
+    kind = name.partition("PropsOr")[2]
+    if kind == "Bool":
+        if isinstance(value, bool):
+            return wire.number_field(1, value)
+        return wire.number_field(1, 1) + wire.delimited(2, _encoded_props(value))
+    if isinstance(value, dict):
+        return wire.delimited(1, _encoded_props(value))
+    encoded = [_encoded_props(v) if kind == "Array" else v.encode() for v in value]
+    return b"".join(wire.delimited(2, item) for item in encoded)
+
+
+_FORMS: dict[str, special.Form] = {
+    **special.FORMS,
+    "RawExtension": (_decode_raw, _encode_raw),
+    "FieldsV1": (_decode_raw, _encode_raw),
+    "JSON": (_decode_raw, _encode_raw),
+    "JSONSchemaPropsOrArray": (_decode_props_or, _encode_props_or),
+    "JSONSchemaPropsOrBool": (_decode_props_or, _encode_props_or),
+    "JSONSchemaPropsOrStringArray": (_decode_props_or, _encode_props_or),
+}
+
+
+def _form(name: str) -> special.Form:
+    return _FORMS[name.rpartition(".")[2]]

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.scheduler.columns import Mask
-from cluster.scheduler.framework.plugin import Nomination
+from cluster.scheduler.model.pod_info import PodInfo
 
 NOT_HELPFUL = "Preemption is not helpful for scheduling"
 NO_VICTIMS = "No preemption victims found for incoming pod"
@@ -38,6 +38,32 @@ class Diagnosis:
 
 def histogram(reasons: Iterable[tuple[str, int]]) -> str:
     return ", ".join(sorted(f"{count} {reason}" for reason, count in reasons))
+
+
+@dataclass(frozen=True)
+class Candidate:
+    """A node where preemption would work, its `victims` (most important first) and the number of
+    disruption budget `violations`.
+    """
+
+    node: str
+    victims: tuple[PodInfo, ...]
+    violations: int
+
+
+@dataclass(frozen=True)
+class Nomination:
+    """A node and the victims to evict from it, or no node and a message.
+
+    Without a node, `keeps` leaves the pod's earlier nomination in place. `candidates` holds all
+    suitable nodes, for extenders to filter.
+    """
+
+    node: str = ""
+    victims: tuple[PodInfo, ...] = ()
+    message: str = ""
+    keeps: bool = False
+    candidates: Sequence[Candidate] = ()
 
 
 @dataclass(frozen=True)

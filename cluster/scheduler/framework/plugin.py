@@ -6,21 +6,21 @@ A plugin is a class with a `name`. It takes part in each extension point that it
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from cluster.scheduler.columns import Columns, Mask, View
+from cluster.scheduler.framework.decision import Candidate as Candidate
+from cluster.scheduler.framework.decision import Diagnosis
+from cluster.scheduler.framework.decision import Nomination as Nomination
 from cluster.scheduler.framework.events import ClusterEvent, Events
+from cluster.scheduler.framework.nominations import Nominations
 from cluster.scheduler.model.pod_info import PodInfo
-
-if TYPE_CHECKING:
-    from cluster.scheduler.framework.cycle import Cycle
-    from cluster.scheduler.framework.decision import Diagnosis
 
 Scores = NDArray[np.int64]
 MAX_SCORE = 100
@@ -125,36 +125,23 @@ class FilterPlugin(Plugin, ABC):
         return not any(rejection.nodes[0] for rejection in self.filter(view, pod))
 
 
+class CycleState(Protocol):
+    """The part of a scheduling cycle that PostFilter plugins use."""
+
+    columns: Columns
+    nominations: Nominations
+    choose: Callable[[int], int]
+    """Picks an index among a number of equally good choices."""
+
+    def dynamic_filters(self, pod: PodInfo) -> list[FilterPlugin]:
+        """Return the filters whose results depend on other pods."""
+        ...
+
+
 class PostFilterPlugin(Plugin, ABC):
     @abstractmethod
-    def post_filter(self, cycle: Cycle, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
+    def post_filter(self, cycle: CycleState, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
         """Try to make an unschedulable pod schedulable, for example by preemption."""
-
-
-@dataclass(frozen=True)
-class Candidate:
-    """A node where preemption would work, its `victims` (most important first) and the number of
-    disruption budget `violations`.
-    """
-
-    node: str
-    victims: tuple[PodInfo, ...]
-    violations: int
-
-
-@dataclass(frozen=True)
-class Nomination:
-    """A node and the victims to evict from it, or no node and a message.
-
-    Without a node, `keeps` leaves the pod's earlier nomination in place. `candidates` holds all
-    suitable nodes, for extenders to filter.
-    """
-
-    node: str = ""
-    victims: tuple[PodInfo, ...] = ()
-    message: str = ""
-    keeps: bool = False
-    candidates: Sequence[Candidate] = ()
 
 
 class ScorePlugin(Plugin, ABC):

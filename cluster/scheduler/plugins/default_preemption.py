@@ -9,9 +9,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cluster.machinery import meta
-from cluster.scheduler.framework.cycle import Cycle
 from cluster.scheduler.framework.decision import NOT_HELPFUL, Diagnosis, histogram
-from cluster.scheduler.framework.plugin import Candidate, Nomination, PostFilterPlugin
+from cluster.scheduler.framework.plugin import Candidate, CycleState, Nomination, PostFilterPlugin
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.preemption.budgets import Budgets
 from cluster.scheduler.preemption.candidates import DryRun, pick
@@ -27,7 +26,7 @@ class DefaultPreemption(PostFilterPlugin):
     def __init__(self, least_percent: int = 10, least: int = 100) -> None:
         self._least_percent, self._least = least_percent, least
 
-    def post_filter(self, cycle: Cycle, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
+    def post_filter(self, cycle: CycleState, pod: PodInfo, diagnosis: Diagnosis) -> Nomination:
         if wrong := _not_eligible(cycle, pod, diagnosis):
             return Nomination(message=f"preemption: {wrong}", keeps=True)
         rows = self._offered(cycle, diagnosis)
@@ -38,7 +37,7 @@ class DefaultPreemption(PostFilterPlugin):
             return Nomination(best.node, best.victims, candidates=candidates)
         return Nomination(message=_message(diagnosis, len(rows), dry_run.reasons))
 
-    def _offered(self, cycle: Cycle, diagnosis: Diagnosis) -> NDArray[np.intp]:
+    def _offered(self, cycle: CycleState, diagnosis: Diagnosis) -> NDArray[np.intp]:
         """Return the rows where preemption might help, starting at a random offset."""
         if diagnosis.resolvable is None or not diagnosis.resolvable.any():
             return np.zeros(0, np.intp)
@@ -63,7 +62,7 @@ class DefaultPreemption(PostFilterPlugin):
         return found
 
 
-def _not_eligible(cycle: Cycle, pod: PodInfo, diagnosis: Diagnosis) -> str:
+def _not_eligible(cycle: CycleState, pod: PodInfo, diagnosis: Diagnosis) -> str:
     if pod.spec.get("preemptionPolicy") == "Never":
         return "not eligible due to preemptionPolicy=Never."
     node = cycle.nominations.node_of(pod.uid) or pod.nominated

@@ -11,10 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 import numpy as np
 
 from cluster.scheduler.columns import Mask, View
-from cluster.scheduler.framework.cycle import Cycle
 from cluster.scheduler.framework.decision import NO_VICTIMS
 from cluster.scheduler.framework.evaluation import passing
-from cluster.scheduler.framework.plugin import Candidate, Scope
+from cluster.scheduler.framework.plugin import Candidate, CycleState, Scope
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.preemption.budgets import Budgets
 from cluster.scheduler.preemption.trial import Alone, Together, Trial
@@ -23,7 +22,7 @@ from cluster.scheduler.preemption.trial import Alone, Together, Trial
 class DryRun:
     """Simulates evicting pods of lower priority than `pod`. `reasons` explains failed nodes."""
 
-    def __init__(self, cycle: Cycle, pod: PodInfo, budgets: Budgets) -> None:
+    def __init__(self, cycle: CycleState, pod: PodInfo, budgets: Budgets) -> None:
         self._cycle, self._pod, self._budgets = cycle, pod, budgets
         self._filters = cycle.dynamic_filters(pod)
         self._nominated = cycle.nominations.before(pod)
