@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from actors.errors import ActorError, HostUnavailable
 from actors.injection import Evidence
 from actors.ports import is_this_host
 from actors.seams import Randomness
-from cluster.chaos import draining, partitions, targets
+from cluster.chaos import draining, targets
 from cluster.chaos.injector import Injector, NoTarget
 from cluster.chaos.selection import Selection
 from cluster.chaos.targets import Picture
@@ -22,6 +22,9 @@ INJECTED = {
 """The actions that are faults inside the component's process: see `actors.injection`."""
 OF_HOSTS = {"KillRaylet": "raylet", "SwitchOffHost": "host-off", "UnplugHost": "host-unplug"}
 RAY_HEAD = "Ray's head"
+
+PARTITION_SIZE_MIN = {"Bridge": 3, "Ring": 4}
+"""Minimum number of components. With fewer, there is no link to cut."""
 
 
 class ComponentActions:
@@ -119,9 +122,9 @@ class ComponentActions:
 
     async def _cut_among(self, names: list[str]) -> None:
         shape = self._fault.shape
-        if len(names) < (fewest := partitions.FEWEST[shape]):
+        if len(names) < (fewest := PARTITION_SIZE_MIN[shape]):
             raise ActorError(f"a {shape} needs {fewest} components, but {len(names)} match")
-        cuts = partitions.cuts(shape, names)
+        cuts = partition_cuts(shape, names)
         for name, others in cuts.items():
             await self._impair(name, others, one_way=True)
         self._injector.hit(*(name for name in names if name not in cuts))
@@ -167,3 +170,27 @@ class ComponentActions:
 def _running(names: Collection[str], picture: Picture) -> str:
     """Return one of the components, a running one if possible."""
     return min(names, key=lambda name: (picture[name]["phase"] != "running", name))
+
+
+# Computes the links to cut for partial partitions, which isolate no component. Pure.
+
+
+def partition_cuts(shape: str, names: Sequence[str]) -> dict[str, list[str]]:
+    return _bridge(names) if shape == "Bridge" else _ring(names)
+
+
+def _bridge(names: Sequence[str]) -> dict[str, list[str]]:
+    """Separate two halves, leaving one component in the middle that reaches both."""
+    middle = len(names) // 2
+    left, right = [*names[:middle]], [*names[middle + 1 :]]
+    return dict.fromkeys(left, right) | dict.fromkeys(right, left)
+
+
+def _ring(names: Sequence[str]) -> dict[str, list[str]]:
+    """Let each component reach only its nearest neighbours, a different majority for each."""
+    count = len(names)
+    near = (count // 2 + 1) // 2
+    return {
+        name: [names[(place + step) % count] for step in range(near + 1, count - near)]
+        for place, name in enumerate(names)
+    }

@@ -26,7 +26,7 @@ from cluster.kubelet.eviction.manager import Endable, EvictionManager, Settings
 from cluster.kubelet.host import node_object
 from cluster.kubelet.host.node_shutdown import NodeShutdown
 from cluster.kubelet.images import access as image_access
-from cluster.kubelet.images import provider_config, reporting
+from cluster.kubelet.images import provider_config
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.collection import ImageCollector, Thresholds, disk_of
 from cluster.kubelet.images.manager import ImageManager
@@ -166,7 +166,7 @@ class NodeImages:
     async def report(self) -> list[dict[str, Any]]:
         """Return the image list for the node's status."""
         try:
-            return reporting.of_node(await self.access.service.list())
+            return node_object.image_list(await self.access.service.list())
         except Exception:  # Errors differ by runtime, and the Ready condition reports them.
             log.warning("failed to list the node's images", exc_info=True)
             return []

@@ -5,15 +5,15 @@ from __future__ import annotations
 import os
 import subprocess
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from actors.injection import Evidence
 from cluster.machinery.cel import CelError
+from cluster.machinery.codec import json_codec
 from cluster.machinery.status import ApiError
 from cluster.operator_tests import comparison, disturbances
-from cluster.operator_tests.audit_log import AuditLog
 from cluster.operator_tests.comparison import State
 from cluster.operator_tests.good_runs import Outcome
 from cluster.operator_tests.grounds import Ground, ground
@@ -31,6 +31,22 @@ OTHERS = frozenset({
 })  # fmt: skip
 """Resources that are not compared, because they change constantly or belong to the cluster."""
 AsExpected = Callable[[State], bool]
+
+
+class AuditLog:
+    def __init__(self, path: Path) -> None:
+        self._path, self._position, self._begun = path, 0, b""
+
+    def read(self) -> Sequence[dict[str, Any]]:
+        """Return the events that were appended since the last call."""
+        if not self._path.exists():
+            return ()
+        with self._path.open("rb") as file:
+            file.seek(self._position)
+            data = file.read()
+        self._position += len(data)
+        *lines, self._begun = (self._begun + data).split(b"\n")
+        return [json_codec.decode(line) for line in lines]
 
 
 class Impossible(Exception):

@@ -15,10 +15,9 @@ from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
 from cluster.machinery import addresses, endpoints, ip_families, isolation
-from cluster.machinery.endpoints import Backend, Endpoint
+from cluster.machinery.endpoints import Backend, Endpoint, is_ready
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
-from cluster.proxy import topology
 from cluster.proxy.locality import Inside, Locality, Ranges
 
 SERVICE_LABEL = "kubernetes.io/service-name"
@@ -255,7 +254,7 @@ class _OfPort:
         return replace(rule, inside=Inside(machine, everywhere.backends, pods))
 
     def _near(self) -> Sequence[Endpoint]:
-        return topology.nearest(self.found, self.here.node, self.here.zone)
+        return by_topology_hints(self.found, self.here.node, self.here.zone)
 
     def _on(self, nodes: Collection[str]) -> list[Endpoint]:
         return [each for each in self.found if each[0].get("nodeName") in nodes]
@@ -328,11 +327,11 @@ def _locality(found: Sequence[Endpoint], ranges: Ranges, *, local: bool) -> Loca
         for endpoint in elsewhere:
             others[ranges.of(endpoint[1].host)].append(endpoint)
         return Locality(ranges, {where: endpoints.choose(each) for where, each in others.items()})
-    if not topology.has_hints(found):
+    if not has_hints(found):
         return None
     places = {ranges.of(backend.host): endpoint for endpoint, backend in elsewhere}
     near = {
-        where: topology.nearest(found, each.get("nodeName") or "", each.get("zone") or "")
+        where: by_topology_hints(found, each.get("nodeName") or "", each.get("zone") or "")
         for where, each in places.items()
     }
     chosen = {where: endpoints.choose(each) for where, each in near.items()}
@@ -344,3 +343,49 @@ def _affinity_s(spec: Object) -> float | None:
         return None
     settings = (spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}
     return float(settings.get("timeoutSeconds") or AFFINITY_TIMEOUT_S)
+
+
+# A node's rules grouped by owner, so that an update costs only that owner's rules. Pure.
+
+
+class OwnedRules:
+    def __init__(self) -> None:
+        self._of: dict[str, dict[Frontend, Rule]] = {}
+
+    def replace(self, owner: str, rules: Mapping[Frontend, Rule]) -> None:
+        """Set an owner's rules. Unchanged rules keep their identity, which the proxier checks."""
+        before = self._of.get(owner, {})
+        kept = {f: before[f] if before.get(f) == rule else rule for f, rule in rules.items()}
+        if kept:
+            self._of[owner] = kept
+        else:
+            self._of.pop(owner, None)
+
+    def all(self) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
+        """Return the rules that apply, and the rules that lose their frontend to another owner."""
+        return merge(self._of.values())
+
+
+# Selects endpoints by the topology hints of EndpointSlices. Pure.
+
+
+def by_topology_hints(endpoints: Sequence[Endpoint], node: str, zone: str) -> Sequence[Endpoint]:
+    """Return the endpoints hinted for this node, or else for its zone, or else all of them.
+
+    Hints are used only if every ready endpoint has one, because they are written gradually.
+    """
+    ready = [endpoint for endpoint in endpoints if is_ready(endpoint[0])]
+    for kind, name in (("forNodes", node), ("forZones", zone)):
+        if all(_hints(endpoint, kind) for endpoint, _ in ready):
+            near = [endpoint for endpoint in ready if name in _hints(endpoint[0], kind)]
+            if near:
+                return near
+    return endpoints
+
+
+def has_hints(endpoints: Sequence[Endpoint]) -> bool:
+    return any(endpoint.get("hints") for endpoint, _ in endpoints)
+
+
+def _hints(endpoint: Object, kind: str) -> list[str]:
+    return [hint["name"] for hint in (endpoint.get("hints") or {}).get(kind) or ()]

@@ -25,8 +25,7 @@ from cluster.netfilter import neighbours
 from cluster.proxy import machine_addresses, modes, own_health, rules, service_checks
 from cluster.proxy.health_checks import HealthChecks
 from cluster.proxy.locality import Ranges
-from cluster.proxy.owned_rules import OwnedRules
-from cluster.proxy.rules import Frontend, Here, Rule
+from cluster.proxy.rules import Frontend, Here, OwnedRules, Rule
 from cluster.proxy.service_checks import NOT_PROGRAMMED, Programmed
 
 log = logging.getLogger(__name__)

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import datetime
 import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.x509.oid import NameOID
 
 from actors.seams import Seams
 from actors.seams.randomness import seeded_randomness
@@ -18,7 +24,6 @@ from cluster.apiserver.server import ApiServer
 from cluster.client import Client, ClientConfig
 from cluster.controllers.manager import ControllerManager
 from cluster.scheduler.scheduler import Scheduler
-from cluster.simulation.certificate import always_the_same
 from cluster.simulation.kubelet import Container, Containers, Kubelet
 from cluster.simulation.store import Link, ObservedStore, RemoteStore
 from raftstore.types import Event, Store
@@ -30,10 +35,13 @@ ADMIN, MANAGER, SCHEDULER = "admin", "system:kube-controller-manager", "system:k
 SHUT_DOWN_ROUNDS = 60
 Observer = Callable[[int, Sequence[Event], float], None]
 
+_VALID_FROM = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
+_VALID_UNTIL = datetime.datetime(2120, 1, 1, tzinfo=datetime.UTC)
+
 
 def _write_files(folder: str) -> dict[str, str]:
     """Write the token file, and a certificate that simulated links never present."""
-    certificate, key = always_the_same("simulation")
+    certificate, key = fixed_certificate("simulation")
     parts = {"ca": certificate, "cert": certificate, "key": key}
     users = enumerate((ADMIN, MANAGER, SCHEDULER))
     lines = (f'{user},{user},{number},"system:masters"\n' for number, user in users)
@@ -186,3 +194,23 @@ class World:
                 task.cancel()
             await asyncio.sleep(0)
         self._folder.cleanup()
+
+
+# A certificate that is identical in every process, since servers publish it and traces hold it.
+
+
+def fixed_certificate(name: str) -> tuple[bytes, bytes]:
+    """Return a self-signed PEM certificate and its non-secret key. Ed25519 signs
+    deterministically.
+    """
+    key = Ed25519PrivateKey.from_private_bytes(name.encode().ljust(32, b"."))
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    basic = x509.BasicConstraints(ca=True, path_length=None)
+    certificate = (
+        x509.CertificateBuilder(subject, subject, key.public_key(), 1, _VALID_FROM, _VALID_UNTIL)
+        .add_extension(basic, critical=True)
+        .sign(key, None)
+    )
+    pem, none = serialization.Encoding.PEM, serialization.NoEncryption()
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, none)
+    return certificate.public_bytes(pem), private

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import base64
+import binascii
 import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
+import orjson
+
 from cluster.machinery import status
 from cluster.machinery.keys import prefix_end
-from cluster.storage import continuation, offload
+from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
-from cluster.storage.continuation import LATEST, Continuation
 from cluster.storage.entry import Entry
 from cluster.storage.feed import Progress
 from cluster.storage.selection import Selection
@@ -24,6 +27,10 @@ EXACT = "Exact"
 NOT_OLDER = "NotOlderThan"
 SCAN_KEYS = 500
 """Keys read from the store at a time while a selector is being satisfied."""
+
+LATEST = -1
+"""The revision in a token that continues inconsistently, at the newest state."""
+_TOKEN_VERSION = "meta.k8s.io/v1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +71,7 @@ class Lister:
     async def list(self, asked: ListOptions) -> Page:
         """One page. Errors: 400, 410 Expired, 504 ResourceVersionTooLarge."""
         if asked.continue_:
-            return await self._continued(asked, continuation.decode(asked.continue_))
+            return await self._continued(asked, decode_continuation(asked.continue_))
         if asked.match == EXACT:
             return await self._exact(asked, int(asked.resource_version), "")
         if asked.resource_version == "":
@@ -119,7 +126,7 @@ class Lister:
 
     def _too_old(self, asked: ListOptions, after: str) -> status.ApiError:
         if after:
-            return continuation.expired(after.removeprefix(asked.selection.prefix))
+            return continuation_expired(after.removeprefix(asked.selection.prefix))
         return status.gone("The resourceVersion for the provided list is too old.")
 
     async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
@@ -176,3 +183,44 @@ async def matching(
 
 def _token(asked: ListOptions, revision: int, last: str) -> str:
     return Continuation(revision, last.removeprefix(asked.selection.prefix)).encode()
+
+
+# Continue tokens: the revision of a paged list and the last key sent (opaque to clients).
+
+
+@dataclass(frozen=True, slots=True)
+class Continuation:
+    revision: int
+    key: str
+    """The last key of the page before, without the prefix of the list."""
+
+    def encode(self) -> str:
+        fields = {"v": _TOKEN_VERSION, "rv": self.revision, "start": self.key}
+        return base64.urlsafe_b64encode(orjson.dumps(fields)).rstrip(b"=").decode()
+
+
+def decode_continuation(token: str) -> Continuation:
+    """Decode a token. Raises 400 if it is invalid."""
+    try:
+        fields = orjson.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
+        if fields["v"] != _TOKEN_VERSION or not fields["start"] or ".." in fields["start"]:
+            raise ValueError(token)
+        revision = int(fields["rv"])
+        if revision == 0 or not LATEST <= revision < 2**63:
+            raise ValueError(token)
+        return Continuation(revision, str(fields["start"]))
+    except (ValueError, KeyError, TypeError, AttributeError, binascii.Error) as error:
+        raise status.bad_request("continue key is not valid: illegal continue token") from error
+
+
+def continuation_expired(key: str) -> status.ApiError:
+    """Return a 410 error with a token that continues inconsistently, at the newest state."""
+    error = status.gone(
+        "The provided continue parameter is too old to display a consistent list result. "
+        "You can start a new list without the continue parameter, or use the continue token in "
+        "this response to retrieve the remainder of the results. Continuing with the provided "
+        "token results in an inconsistent list - objects that were created, modified, or deleted "
+        "between the time the first chunk was returned and now may show up in the list."
+    )
+    error.status["metadata"] = {"continue": Continuation(LATEST, key).encode()}
+    return error

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
+import zlib
 from collections.abc import AsyncIterator
 from urllib.parse import quote
 
 from raftstore.grpc_server import frames
 from raftstore.grpc_server.headers import block
-from raftstore.grpc_server.messages import framed, framed_size, unframed
 from raftstore.grpc_server.status import CallFailed, StatusCode
 from raftstore.grpc_server.stream import WINDOW_BYTES, Stream
 
@@ -20,6 +20,10 @@ _OPENED = block(_HEAD)
 _OK = block({"grpc-status": "0"})
 _TIMEOUT = re.compile(rb"(\d{1,8})([HMSmun])")
 _UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+
+MAX_MESSAGE_BYTES = 2 << 20
+_PREFIX_BYTES = 5
+_GZIP_OR_ZLIB = 47
 
 
 class Call(Stream):
@@ -98,3 +102,40 @@ class Call(Stream):
             self.connection.reset(self.id, frames.CANCEL)
         self.close(StatusCode.DEADLINE_EXCEEDED, "context deadline exceeded")
         self.cancel_handler()
+
+
+# gRPC's message framing: a compression flag, the length, and the content.
+
+
+def framed(message: bytes) -> bytes:
+    return b"\0" + len(message).to_bytes(4) + message
+
+
+def framed_size(buffer: bytearray) -> int:
+    """Return the size of the first message with its prefix, as far as it is known yet.
+
+    Raises CallFailed if the message is too large.
+    """
+    if len(buffer) < _PREFIX_BYTES:
+        return _PREFIX_BYTES
+    size_bytes = int.from_bytes(buffer[1:_PREFIX_BYTES])
+    if size_bytes > MAX_MESSAGE_BYTES:
+        text = f"grpc: received message larger than max ({size_bytes} vs. {MAX_MESSAGE_BYTES})"
+        raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, text)
+    return _PREFIX_BYTES + size_bytes
+
+
+def unframed(message: bytes) -> bytes:
+    """Return the decompressed content of a framed message. Raises CallFailed."""
+    if not message[0]:
+        return message[_PREFIX_BYTES:]
+    unpacking = zlib.decompressobj(_GZIP_OR_ZLIB)
+    try:
+        found = unpacking.decompress(message[_PREFIX_BYTES:], MAX_MESSAGE_BYTES + 1)
+    except zlib.error as error:
+        raise CallFailed(StatusCode.INTERNAL, f"grpc: cannot decompress: {error}") from error
+    if len(found) > MAX_MESSAGE_BYTES:
+        raise CallFailed(StatusCode.RESOURCE_EXHAUSTED, "grpc: larger than max once decompressed")
+    if not unpacking.eof:
+        raise CallFailed(StatusCode.INTERNAL, "grpc: cannot decompress: the data is truncated")
+    return found

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from http import HTTPStatus
 
 from raftstore.grpc_server import frames
-from raftstore.grpc_server.flow import Credit, Outflow
+from raftstore.grpc_server.flow import Outflow
 from raftstore.grpc_server.headers import Headers, block
 from raftstore.grpc_server.limits import ClientConnection
 from raftstore.grpc_server.request import Request, next_signal
@@ -21,7 +21,7 @@ class StreamConnection(ClientConnection, ABC):
     """The operations of an HTTP/2 connection that its streams use."""
 
     outflow: Outflow
-    large_messages: Credit
+    large_messages: asyncio.Semaphore
 
     @abstractmethod
     def write_headers(self, number: int, flags: int, block: bytes) -> None: ...

@@ -23,10 +23,10 @@ from patience import eventually
 from campaigns.store.processes import StoreProcesses, free_addresses
 from raftstore.gateway import protocol_pb2 as pb
 from raftstore.grpc_server import frames
+from raftstore.grpc_server.call import framed
 from raftstore.grpc_server.connection import Connection
 from raftstore.grpc_server.headers import block
 from raftstore.grpc_server.limits import Budget
-from raftstore.grpc_server.messages import framed
 from raftstore.grpc_server.stream import Stream
 
 CALLS, CALLS_PER_READ, ROUNDS = 1000, 8, 5

@@ -28,8 +28,7 @@ from patience import eventually
 
 from actors.seams import system_seams
 from cluster.proxy import modes, rules
-from cluster.proxy.owned_rules import OwnedRules
-from cluster.proxy.rules import Here
+from cluster.proxy.rules import Here, OwnedRules
 
 SERVICE = "10.17.0.5"
 PEERS = ("a direct connection", "HAProxy")

@@ -17,8 +17,7 @@ from actors.seams import system_seams
 from raftstore.gateway import json_codec
 from raftstore.gateway import protocol_pb2 as pb
 from raftstore.grpc_server import frames
-from raftstore.grpc_server.call import Call
-from raftstore.grpc_server.messages import framed
+from raftstore.grpc_server.call import Call, framed
 from raftstore.grpc_server.request import TEXT, Request
 from raftstore.grpc_server.server import Server
 from raftstore.grpc_server.status import CallFailed

@@ -13,10 +13,9 @@ from cluster.apiserver.admission import (
     device_admins,
     optional_plugins,
     owner_references,
+    plugins,
     policies,
     registrations,
-    signing_requests,
-    storage_protection,
 )
 from cluster.apiserver.admission.chain import About, Chain, Plugin
 from cluster.apiserver.admission.event_limits import EventLimits
@@ -141,7 +140,7 @@ def chain(
         ("ExtendedResourceToleration", optional_plugins.extended_resource_toleration),
         *_classes(dependencies),
         ("PodTopologyLabels", About(on_nodes.copy_topology, "pods")),
-        ("", About(signing_requests.requester, certificates.PLURAL)),
+        ("", About(plugins.record_requester, certificates.PLURAL)),
         (
             "MutatingAdmissionPolicy",
             MutatingPolicies(_policy_parts(dependencies, "mutating"), dependencies.served),
@@ -208,8 +207,8 @@ def _classes(dependencies: AdmissionDependencies) -> list[Named]:
     runtime = dependencies.finder(_RUNTIMES)
     default_storage = classes.default_storage_class(lambda: dependencies.list(storage))
     default_ingress = classes.default_ingress_class(lambda: dependencies.list(ingress))
-    protected = (plural for _, plural in storage_protection.FINALIZERS)
-    protect = About(storage_protection.protect, *protected)
+    protected = (plural for _, plural in plugins.PROTECTION_FINALIZERS)
+    protect = About(plugins.protect_storage, *protected)
     return [
         ("DefaultStorageClass", About(default_storage, CLAIMS)),
         ("StorageObjectInUseProtection", protect),

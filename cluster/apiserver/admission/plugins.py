@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from cluster.apiserver.admission import node_taints, priorities, service_accounts
+from cluster.apiserver.admission import priorities, service_accounts
 from cluster.apiserver.admission.chain import About, Plugin, Review
 from cluster.apiserver.admission.priorities import FindClass
 from cluster.apiserver.admission.service_accounts import FindServiceAccount
@@ -14,6 +14,16 @@ from cluster.machinery import status
 PROTECTED_NAMESPACES = ("default", "kube-system", "kube-public")
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
+
+NOT_READY_TAINT = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
+
+SIGNING_REQUESTS = "certificatesigningrequests"
+
+PROTECTION_FINALIZERS = {
+    ("", "persistentvolumeclaims"): "kubernetes.io/pvc-protection",
+    ("", "persistentvolumes"): "kubernetes.io/pv-protection",
+    ("storage.k8s.io", "volumeattributesclasses"): "kubernetes.io/vac-protection",
+}
 
 
 async def no_restriction(review: Review) -> None:
@@ -32,7 +42,7 @@ def default_plugins(
         "NamespaceLifecycle": About(namespace_lifecycle, "namespaces"),
         "ServiceAccount": About(service_accounts.plugin(find_account, suffix), "pods"),
         "NodeRestriction": node_restriction,
-        "TaintNodesByCondition": About(node_taints.not_ready, "nodes"),
+        "TaintNodesByCondition": About(taint_not_ready, "nodes"),
         "Priority": About(priorities.plugin(find_class), "pods", "priorityclasses"),
         "DefaultTolerationSeconds": About(default_toleration_seconds(toleration_s), "pods"),
     }
@@ -77,3 +87,39 @@ def _tolerates(toleration: dict[str, Any], key: str) -> bool:
         "",
         "NoExecute",
     )
+
+
+async def taint_not_ready(review: Review) -> None:
+    """Keep pods off a new node, until the node lifecycle controller sees that it is ready."""
+    node = review.creates("nodes")
+    if node is None:
+        return
+    spec = node.setdefault("spec", {})
+    taints = spec.get("taints") or []
+    if (NOT_READY_TAINT["key"], NOT_READY_TAINT["effect"]) not in [
+        (t.get("key"), t.get("effect")) for t in taints
+    ]:
+        spec["taints"] = [*taints, dict(NOT_READY_TAINT)]
+
+
+async def record_requester(review: Review) -> None:
+    """Set the user fields of a new CertificateSigningRequest, overriding the client's values."""
+    new = review.new
+    if review.resource.plural != SIGNING_REQUESTS or review.operation != "create" or new is None:
+        return
+    spec = new.setdefault("spec", {})
+    for name in ("uid", "extra", "groups"):
+        spec.pop(name, None)
+    spec |= review.user.to_info()
+
+
+async def protect_storage(review: Review) -> None:
+    """Add the finalizer that a protection controller removes once the object is unused."""
+    resource = review.resource
+    finalizer = PROTECTION_FINALIZERS.get((resource.group, resource.plural))
+    new = review.creates(resource.plural, resource.group) if finalizer else None
+    if new is None:
+        return
+    finalizers = new["metadata"].get("finalizers") or []
+    if finalizer not in finalizers:
+        new["metadata"]["finalizers"] = [*finalizers, finalizer]

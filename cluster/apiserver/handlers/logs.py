@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import base64
+from collections.abc import AsyncIterator
+
 from cluster.apiserver.context import Call
-from cluster.apiserver.handlers import log_options, log_sockets
+from cluster.apiserver.handlers import log_options, sockets
 from cluster.apiserver.handlers.containers import choose_container, kubelet_of
 from cluster.apiserver.kubelet_client import KubeletError, KubeletResponse
-from cluster.http.messages import Response
+from cluster.http.messages import Request, Response
 from cluster.machinery import status
 from cluster.machinery.codec import json_codec
 from cluster.streaming import websocket
+from cluster.streaming.websocket import WebSocket
 
 TEXT = "text/plain"
 MAX_ERROR_BYTES = 4096
+
+_BASE64_PROTOCOL = "base64.binary.k8s.io"
+_PROTOCOLS = ("binary.k8s.io", _BASE64_PROTOCOL)
 
 
 async def logs(call: Call) -> Response | None:
@@ -40,7 +47,7 @@ async def _pass_on(call: Call, response: KubeletResponse) -> None:
     if response.status != 200:
         raise await _refusal(response)
     if websocket.wanted(call.request.headers):
-        await log_sockets.send(call.request, response.chunks())
+        await _send_by_websocket(call.request, response.chunks())
         return
     stream = call.request.open_stream(200, {"Content-Type": TEXT})
     stream.closed.add_done_callback(lambda _: response.close())
@@ -67,3 +74,24 @@ async def _refusal(response: KubeletResponse) -> status.ApiError:
     if response.status == 400:
         return status.bad_request(message)
     return status.internal_error(message or f"the kubelet returned {response.status}")
+
+
+# pods/log over a WebSocket, in binary or base64 messages.
+
+
+async def _send_by_websocket(request: Request, pieces: AsyncIterator[bytes]) -> None:
+    """Stream the log until it is done or the client disconnects. A bad handshake is a 400."""
+    link, protocol = sockets.accept(request, _PROTOCOLS)
+    socket = WebSocket(link)
+    await sockets.while_open(
+        socket, link, _send_messages(socket, pieces, protocol == _BASE64_PROTOCOL)
+    )
+
+
+async def _send_messages(socket: WebSocket, pieces: AsyncIterator[bytes], encoded: bool) -> None:
+    async for piece in pieces:
+        if encoded:
+            await socket.send_text(base64.b64encode(piece))
+        else:
+            await socket.send(piece)
+    await socket.close()

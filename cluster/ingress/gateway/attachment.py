@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from cluster.ingress.gateway import hostnames, http_routes
+from cluster.ingress.gateway import http_routes
 from cluster.ingress.gateway.http_routes import Rules
 from cluster.ingress.gateway.listeners import Listener, listeners
 from cluster.ingress.gateway.said import Said
@@ -85,7 +85,7 @@ def _attach(
     chosen = [each for each in mine if _is_meant(each, reference)]
     allowed = [each for each in chosen if each.allows(route, world)]
     names = route["spec"].get("hostnames") or ()
-    common = [(each, hosts) for each in allowed if (hosts := hostnames.common(each.host, names))]
+    common = [(each, hosts) for each in allowed if (hosts := common_hostnames(each.host, names))]
     if not common:
         return [_refusal(chosen, allowed), _resolved(route, world)]
     found = Rules()
@@ -131,3 +131,25 @@ def _resolved(route: Object, world: World) -> Said:
             if problem is not None:
                 return problem
     return Said("ResolvedRefs", True, "ResolvedRefs")
+
+
+# Intersects the host names of a listener and a route. Pure.
+
+
+def common_hostnames(listener: str, route: Sequence[str]) -> list[str]:
+    """Return the common host names, or an empty list if there are none. "" matches any host."""
+    found = (_intersection(listener.lower(), each.lower()) for each in route or [""])
+    return list(dict.fromkeys(each for each in found if each is not None))
+
+
+def _intersection(one: str, other: str) -> str | None:
+    """Return the more specific of two names if the other covers it, or None."""
+    if _is_within(other, one):
+        return other
+    return one if _is_within(one, other) else None
+
+
+def _is_within(name: str, wider: str) -> bool:
+    if not wider or name == wider:
+        return True
+    return wider.startswith("*.") and name.removeprefix("*").endswith(wider[1:])

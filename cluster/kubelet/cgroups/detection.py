@@ -1,7 +1,7 @@
 """Detects which cgroups a node can use on this host, by trying to create them.
 
 With v1, the node's cgroups are below this process's cgroup or its nearest usable ancestor. For v2,
-see `delegation`.
+see `is_delegated`.
 """
 
 from __future__ import annotations
@@ -11,15 +11,19 @@ import hashlib
 import json
 import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from cluster.kubelet.cgroups import delegation
 from cluster.kubelet.cgroups.tree import CONTROLLERS, Tree
 from cluster.kubelet.runtimes.helpers.bundle import write_json
 
 log = logging.getLogger(__name__)
 
 RECORD = "cgroups.json"
+
+_MARK = "user.delegate"
+"""The extended attribute that systemd sets to "1" on units with Delegate=yes."""
+PROCESSES = "raykube-processes"
+_ROUNDS = 100
 
 
 def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
@@ -168,7 +172,7 @@ def _detect_v2(name: str, mounted: list[Mounted], paths: dict[str, str]) -> Tree
     for mount, shown, kind, _ in mounted:
         if kind != "cgroup2":
             continue
-        for folder in delegation.in_order(_candidates(mount, shown, paths.get("", "/"))):
+        for folder in by_preference(_candidates(mount, shown, paths.get("", "/"))):
             tree = _usable_v2(folder, name)
             if tree is not None:
                 return tree
@@ -182,8 +186,8 @@ def _usable_v2(folder: str, name: str) -> Tree | None:
         return None
     root = os.path.join(folder, name)
     try:
-        if delegation.is_delegated(folder):
-            delegation.make_room(folder)
+        if is_delegated(folder):
+            make_room(folder)
         Tree(2, dict.fromkeys(sorted(here), folder)).create(name)
     except OSError as error:
         log.debug("no control groups at %s: %s", root, error)
@@ -191,3 +195,49 @@ def _usable_v2(folder: str, name: str) -> Tree | None:
             os.rmdir(root)
         return None
     return Tree(2, dict.fromkeys(sorted(here), root))
+
+
+# Finds the cgroup v2 directory that systemd or a container runtime has delegated to us.
+# Only the owner of a delegated cgroup may subdivide it; all others belong to systemd
+# (https://systemd.io/CGROUP_DELEGATION). A cgroup with processes cannot enable controllers for its
+# children, so those processes are first moved to a child.
+
+
+def by_preference(folders: Iterable[str]) -> list[str]:
+    """Order our cgroup and its ancestors (given nearest first) by preference.
+
+    Delegated cgroups come first. The rest follow from the root down, because the root is not
+    removed when a login session or service stops.
+    """
+    found = list(folders)
+    ours = [folder for folder in found if is_delegated(folder)]
+    return [*ours, *(folder for folder in reversed(found) if folder not in ours)]
+
+
+def is_delegated(folder: str) -> bool:
+    """Whether a cgroup is delegated. A container's root is; the host's has no cgroup.type."""
+    if os.path.ismount(folder):
+        return os.path.exists(os.path.join(folder, "cgroup.type"))
+    try:
+        return os.getxattr(folder, _MARK) == b"1"
+    except OSError:
+        return False
+
+
+def make_room(folder: str) -> None:
+    """Move a delegated cgroup's processes to a child. Raises OSError if not permitted."""
+    members = os.path.join(folder, "cgroup.procs")
+    for _ in range(_ROUNDS):
+        with open(members, encoding="utf-8") as file:
+            pids = file.read().split()
+        if not pids:
+            return
+        below = os.path.join(folder, PROCESSES)
+        os.makedirs(below, exist_ok=True)
+        for pid in pids:
+            _move(pid, os.path.join(below, "cgroup.procs"))
+
+
+def _move(pid: str, members: str) -> None:
+    with contextlib.suppress(ProcessLookupError), open(members, "w", encoding="utf-8") as file:
+        file.write(pid)

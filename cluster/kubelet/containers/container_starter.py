@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from cluster.client import Client
 from cluster.kubelet.allocation import pod_reservation
 from cluster.kubelet.allocation.resizer import Resizer
 from cluster.kubelet.containers import container_config, environment, log_links
@@ -13,7 +14,7 @@ from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.devices.claims import DevicesNotReady
 from cluster.kubelet.images.manager import Request
 from cluster.kubelet.node import Node
-from cluster.kubelet.pods import pod_status, runtime_classes
+from cluster.kubelet.pods import pod_status
 from cluster.kubelet.pods.cancellation import Stopping
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
@@ -51,7 +52,7 @@ class ContainerStarter:
         Raises NotYet, ConfigError, ImageNotReady, AddressesExhausted, SandboxFailure,
         RuntimeFailure or Stopped.
         """
-        handler = await runtime_classes.handler(self._node.client, pod)
+        handler = await runtime_handler(self._node.client, pod)
         async with self._stopping.interrupts():
             await self._prepare_devices(pod)
         shared = await self._set_up_sandbox(pod, handler)
@@ -183,3 +184,17 @@ class ContainerStarter:
             self._warned = True
             self._tell("Warning", "NoIsolation", runtime.warning, "")
         return started.container_id
+
+
+# Resolves a pod's RuntimeClass to a runtime handler.
+
+
+async def runtime_handler(client: Client, pod: Object) -> str:
+    """Return the handler, or "" for the default. Raises SandboxFailure if the class is missing."""
+    name = pod["spec"].get("runtimeClassName")
+    if not name:
+        return ""
+    found = await client.find("runtimeclasses.node.k8s.io", name)
+    if found is None:
+        raise SandboxFailure(f'RuntimeClass "{name}" not found')
+    return str(found["handler"])

@@ -6,11 +6,17 @@ import base64
 import re
 from collections.abc import Callable, Iterable, Mapping
 
-from cluster.kubelet.containers import downward, env_files
+from cluster.kubelet.containers import downward
 from cluster.machinery import ip_families
 from cluster.machinery.meta import Object
 
 _REFERENCE = re.compile(r"\$(\$|\([^)]*\))")
+
+_EMPTY_LINE = re.compile(r"[ \t]*(#[^\n]*)?(\n|\Z)")
+_ASSIGNMENT = re.compile(
+    r"[ \t]*(?P<name>[^=\s]([^=\n]*[^=\s])?)="
+    r"([ \t][^\n]*|'(?P<value>[^']*)'[ \t]*(#[^\n]*)?)(\n|\Z)"
+)
 
 
 class ConfigError(Exception):
@@ -127,7 +133,7 @@ def _from_file(reference: Object, read: Callable[[str, str], str] | None) -> str
     if read is None:
         raise ConfigError(f"cannot find the volume {volume!r} referenced by FileKeyRef")
     try:
-        found = env_files.value_of(read(volume, path), key)
+        found = value_in_file(read(volume, path), key)
     except (OSError, ValueError) as error:
         raise ConfigError(f"couldn't parse env file {path} of volume {volume}: {error}") from error
     if found or reference.get("optional"):
@@ -184,3 +190,21 @@ def _variables_of(service: Object) -> dict[str, str]:
         values |= {f"{base}_PROTO": protocol.lower(), f"{base}_PORT": str(port["port"])}
         values[f"{base}_ADDR"] = host
     return values
+
+
+# Parses environment files in volumes, with lines of the form NAME='value'. Pure.
+# A value is the text between single quotes, and may span several lines.
+
+
+def value_in_file(text: str, name: str) -> str:
+    """Return a variable's value, or "". Raises ValueError for a malformed line before it."""
+    text, at = text.replace("\r\n", "\n"), 0
+    while at < len(text):
+        found = _EMPTY_LINE.match(text, at) or _ASSIGNMENT.match(text, at)
+        if found is None:
+            line = text.count("\n", 0, at) + 1
+            raise ValueError(f"line {line} is no NAME='value'")
+        if found.re is _ASSIGNMENT and found["name"] == name:
+            return found["value"] or ""
+        at = found.end()
+    return ""

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
+from cluster.kubelet.runtimes.images import Image
 from cluster.machinery import declared_features, ip_families, meta
 from cluster.machinery.extended_resources import is_extended
 from cluster.machinery.meta import Object
@@ -26,6 +27,10 @@ _UNDER_PRESSURE = {
     "DiskPressure": ("KubeletHasDiskPressure", "kubelet has disk pressure"),
     "PIDPressure": ("KubeletHasInsufficientPID", "kubelet has insufficient PID available"),
 }
+
+_IMAGES_MAX = 50
+_NAMES_MAX = 5
+"""Upstream's limits, because Node objects are written often and widely read."""
 
 
 def architecture() -> str:
@@ -201,3 +206,15 @@ def lease(name: str, node_uid: str, lease_s: float, now_s: float) -> Object:
             "renewTime": meta.format_micro_time(now_s),
         },
     }
+
+
+# Builds the image list for a Node's status. Pure.
+
+
+def image_list(images: Iterable[Image]) -> list[dict[str, Any]]:
+    """List images with their names, largest first."""
+    largest = sorted(images, key=lambda each: (-each.size_bytes, each.id))[:_IMAGES_MAX]
+    return [
+        {"names": [*each.digests, *each.tags][:_NAMES_MAX], "sizeBytes": each.size_bytes}
+        for each in largest
+    ]

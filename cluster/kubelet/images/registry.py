@@ -9,15 +9,16 @@ import json
 import os
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
+from email.utils import mktime_tz, parsedate_tz
 from typing import BinaryIO
 from urllib.parse import urlsplit
 
+from actors.backoff import exponential_s
 from actors.seams import Seams
 from cluster.kubelet.images import challenge, documents, http
 from cluster.kubelet.images.documents import Descriptor
 from cluster.kubelet.images.http import RequestFailed, StreamedResponse
 from cluster.kubelet.images.names import Reference, is_digest
-from cluster.kubelet.images.retries import RETRIES, delay_s
 from cluster.kubelet.images.settings import Endpoint
 from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.images import Credentials
@@ -28,6 +29,12 @@ _TOKEN_SIZE_BYTES_MAX = 1 << 20
 _MESSAGE_LENGTH_MAX = 300
 _TRIES = 5
 _LOCKED_S = 0.2
+
+RETRIES = 4
+DELAY_S_MAX = 30.0
+"""A longer Retry-After fails the pull, which leaves the waiting to the kubelet's back-off."""
+_FIRST_DELAY_S = 0.5
+_TRANSIENT = (429, 500, 502, 503, 504)
 
 
 class RegistryError(Exception):
@@ -147,7 +154,7 @@ class RepositoryClient:
         for attempt in range(self._retries + 1):
             async with http.get(self._seams.network, at, target, headers) as response:
                 retry_after = response.headers.get("retry-after", "")
-                wait_s = delay_s(response.status, retry_after, attempt, clock.wall())
+                wait_s = retry_delay_s(response.status, retry_after, attempt, clock.wall())
                 if wait_s is None or attempt == self._retries:
                     yield response
                     return
@@ -218,3 +225,27 @@ def _locked(path: str) -> BinaryIO | None:
         pass
     part.close()
     return None
+
+
+# Decide whether and when to repeat a request that a registry rejected. Pure.
+
+
+def retry_delay_s(status: int, retry_after: str, attempt: int, wall_s: float) -> float | None:
+    """Return the delay before the next request, or None for no retry. `attempt` starts at 0."""
+    if status not in _TRANSIENT:
+        return None
+    requested_s = _requested_s(retry_after.strip(), wall_s)
+    if requested_s is None:
+        return exponential_s(attempt + 1, _FIRST_DELAY_S, DELAY_S_MAX)
+    return max(requested_s, 0.0) if requested_s <= DELAY_S_MAX else None
+
+
+def _requested_s(retry_after: str, wall_s: float) -> float | None:
+    """Parse a Retry-After header, which is a number of seconds or an HTTP date."""
+    if retry_after.isdecimal():
+        return float(retry_after)
+    try:
+        date = parsedate_tz(retry_after)
+        return mktime_tz(date) - wall_s if date else None
+    except (ValueError, OverflowError):
+        return None

@@ -11,12 +11,13 @@ import ipaddress
 import json
 import logging
 import os
+import shutil
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from importlib import import_module
 from itertools import product
 
-from cluster.kubelet.network import firewall, overlay
+from cluster.kubelet.network import overlay
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.kubelet.runtimes.helpers.bundle import write_json
 from cluster.machinery import ip_families
@@ -29,6 +30,7 @@ from cluster.netfilter import (
     neighbours,
     virtual_servers,
 )
+from cluster.netfilter.command import run
 from cluster.netfilter.families import V6
 from cluster.netfilter.machine_routes import REJECTED
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
@@ -42,6 +44,9 @@ _LISTENING = "/proc/sys/net/ipv6/conf/{}/accept_ra"
 MTU = 1500
 """The MTU assumed for a host without a default route."""
 _LAST_METRIC = 1 << 31
+
+
+_ZONE = "--zone=trusted"
 
 
 @dataclass(frozen=True)
@@ -122,7 +127,7 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
         _forward_ipv6()
     _let_out(wanted)
     for pods in ip_families.each(wanted.pod_cidr):
-        firewall.admit(pods)
+        open_firewall(pods)
 
 
 def _forward_ipv6() -> None:
@@ -173,7 +178,7 @@ def clear(data_dir: str) -> None:
     forget_tables(data_dir)
     for pods in ip_families.each(known.pod_cidr):
         command.delete_table(known.table, families.of(pods))
-        firewall.forget(pods)
+        close_firewall(pods)
     os.unlink(os.path.join(data_dir, RECORD))
 
 
@@ -231,3 +236,38 @@ def _way_out(pods: str, wanted: NodeNetwork) -> str:
     table = f"table {family.ip} {wanted.table}"
     chain = f"chain out {{ type nat hook postrouting priority srcnat; {rule}\n }}"
     return f"{table}\ndelete {table}\n{table} {{\n{chain}\n}}\n"
+
+
+# Configures the host's firewall to forward and accept the traffic of a node's pods.
+# Docker and some firewalls block forwarding, and ufw blocks incoming traffic. Services and DNS are
+# served on the host itself, so pods need incoming traffic to be accepted too.
+
+
+def open_firewall(pod_cidr: str) -> None:
+    """Allow the traffic of one pod CIDR. Idempotent."""
+    iptables = families.of(pod_cidr).iptables
+    for rule in _firewall_rules(pod_cidr):
+        if run(iptables, "-w", "-C", *rule) and (error := run(iptables, "-w", "-I", *rule)):
+            log.warning("failed to add a firewall rule, so pod traffic may be blocked: %s", error)
+    if _has_firewalld():
+        run("firewall-cmd", "-q", _ZONE, f"--add-source={pod_cidr}")
+
+
+def close_firewall(pod_cidr: str) -> None:
+    for rule in _firewall_rules(pod_cidr):
+        run(families.of(pod_cidr).iptables, "-w", "-D", *rule)
+    if _has_firewalld():
+        run("firewall-cmd", "-q", _ZONE, f"--remove-source={pod_cidr}")
+
+
+def _firewall_rules(pod_cidr: str) -> list[list[str]]:
+    """Return the rules as iptables arguments, or none if iptables is not installed."""
+    if not shutil.which(families.of(pod_cidr).iptables):
+        return []
+    ways = (("INPUT", "-s"), ("FORWARD", "-s"), ("FORWARD", "-d"))
+    return [[chain, way, pod_cidr, "-j", "ACCEPT"] for chain, way in ways]
+
+
+def _has_firewalld() -> bool:
+    """Whether firewalld runs. Its chains come after iptables and would drop the traffic."""
+    return shutil.which("firewall-cmd") is not None and not run("firewall-cmd", "-q", "--state")

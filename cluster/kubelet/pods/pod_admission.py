@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from cluster.client import ClientError
 from cluster.kubelet.node import Node
-from cluster.kubelet.pods import admission, feature_checks, pod_status, pod_worker
+from cluster.kubelet.pods import admission, pod_status, pod_worker, sysctls
 from cluster.kubelet.pods.admission import Refusal
 from cluster.kubelet.pods.pod_runner import PodRunner
 from cluster.machinery import host_ports
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
+
+_APP_ARMOR = "/sys/module/apparmor/parameters/enabled"
 
 
 class PodAdmission:
@@ -27,7 +29,7 @@ class PodAdmission:
         self._node, self._node_now = node, node_now
         self._runners, self._others = runners, others
         self._refused: dict[str, Refusal] = {}
-        self._has_app_armor = feature_checks.has_app_armor()
+        self._has_app_armor = has_app_armor()
 
     async def admits(self, pod: Object) -> bool:
         """Whether the pod may run here. A rejection is written to its status."""
@@ -68,7 +70,7 @@ class PodAdmission:
         known = (node.get("status") or {}).get("allocatable") or {}
         capacity = admission.amounts({**known, **self._node.allocatable})
         ports = (p for r in self._present() for p in host_ports.of_pod(r.pod["spec"]))
-        able = feature_checks.refusal(
+        able = unsupported_feature(
             pod,
             strict_groups=self._node.runtime.strict_groups,
             app_armor=self._has_app_armor,
@@ -94,3 +96,45 @@ class PodAdmission:
         self._node.events.event(subject, "Warning", reason, message)
         now_s = self._node.seams.clock.wall()
         self._node.statuses.set(pod, pod_status.rejected(pod, reason, message, now_s))
+
+
+# Checks whether this host and its runtime support the features that a pod requests.
+
+
+def has_app_armor(path: str = _APP_ARMOR) -> bool:
+    """Whether the kernel enforces AppArmor profiles."""
+    try:
+        with open(path, encoding="utf-8") as file:
+            return file.read().startswith("Y")
+    except OSError:
+        return False
+
+
+def unsupported_feature(
+    pod: Object,
+    *,
+    strict_groups: bool,
+    app_armor: bool,
+    unsafe_sysctls: Sequence[str] | None = None,
+) -> Refusal | None:
+    """Return upstream's (reason, message), or None. For `unsafe_sysctls`, see `sysctls`."""
+    spec = pod["spec"]
+    shared = spec.get("securityContext") or {}
+    if ((spec.get("os") or {}).get("name") or "linux") != "linux":
+        text = "Failed to admit pod as the OS field doesn't match node OS"
+        return "PodOSNotSupported", text
+    if shared.get("supplementalGroupsPolicy") == "Strict" and not strict_groups:
+        text = "SupplementalGroupsPolicy=Strict is not supported in this node"
+        return "SupplementalGroupsPolicyNotSupported", text
+    if forbidden := sysctls.forbidden(pod, unsafe_sysctls):
+        return "SysctlForbidden", forbidden
+    if _has_own_profile(spec) and not app_armor:
+        return "AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"
+    return None
+
+
+def _has_own_profile(spec: Object) -> bool:
+    """Whether the pod uses a Localhost profile. RuntimeDefault works without AppArmor."""
+    containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
+    contexts = ((holder.get("securityContext") or {}) for holder in (spec, *containers))
+    return any((c.get("appArmorProfile") or {}).get("type") == "Localhost" for c in contexts)

@@ -4,15 +4,60 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass, replace
 from functools import partial
 
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.kubelet.pods.pod_worker import Health
-from cluster.kubelet.probing import probes
 from cluster.kubelet.probing.handlers import HandlerFailed, Handlers
 from cluster.kubelet.stats.probe_results import ProbeResults
 from cluster.machinery.meta import Object
+
+KINDS = ("startup", "liveness", "readiness")
+
+
+@dataclass(frozen=True)
+class ProbeSettings:
+    """The settings of one probe, with upstream's defaults."""
+
+    initial_delay_s: float = 0.0
+    period_s: float = 10.0
+    timeout_s: float = 1.0
+    success_threshold: int = 1
+    failure_threshold: int = 3
+
+    @classmethod
+    def of(cls, probe: Object) -> ProbeSettings:
+        return cls(
+            float(probe.get("initialDelaySeconds") or 0),
+            float(probe.get("periodSeconds") or 10),
+            float(probe.get("timeoutSeconds") or 1),
+            int(probe.get("successThreshold") or 1),
+            int(probe.get("failureThreshold") or 3),
+        )
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """A probe's current state, its last result and how many times in a row that occurred."""
+
+    passed: bool
+    last: bool | None = None
+    run: int = 0
+
+
+def initial_verdict(kind: str) -> Verdict:
+    """Return the initial state: live, but neither started nor ready."""
+    return Verdict(passed=kind == "liveness")
+
+
+def next_verdict(verdict: Verdict, succeeded: bool, settings: ProbeSettings) -> Verdict:
+    """Record a result. The state changes once the threshold is reached."""
+    run = verdict.run + 1 if verdict.last == succeeded else 1
+    threshold = settings.success_threshold if succeeded else settings.failure_threshold
+    passed = succeeded if run >= threshold else verdict.passed
+    return replace(verdict, passed=passed, last=succeeded, run=run)
 
 
 class ContainerProber:
@@ -42,10 +87,10 @@ class ContainerProber:
         self._on_change = on_change
         self._tell = tell
         self._results = results
-        self._probes = {k: container[f"{k}Probe"] for k in probes.KINDS if f"{k}Probe" in container}
-        self._verdicts = {kind: probes.first(kind) for kind in self._probes}
+        self._probes = {k: container[f"{k}Probe"] for k in KINDS if f"{k}Probe" in container}
+        self._verdicts = {kind: initial_verdict(kind) for kind in self._probes}
         if was_ready:  # An adopted container keeps its state until a probe says otherwise.
-            self._verdicts = {kind: probes.Verdict(passed=True) for kind in self._probes}
+            self._verdicts = {kind: Verdict(passed=True) for kind in self._probes}
         self._tasks = Tasks(seams.clock)
         self._dead = False
 
@@ -76,7 +121,7 @@ class ContainerProber:
         await self._tasks.stop()
 
     async def _run(self, kind: str) -> None:
-        settings = probes.Settings.of(self._probes[kind])
+        settings = ProbeSettings.of(self._probes[kind])
         clock = self._seams.clock
         await clock.sleep(settings.initial_delay_s)
         while True:
@@ -88,10 +133,10 @@ class ContainerProber:
                 return
             await clock.sleep(max(0.01, settings.period_s - (clock.now() - began_s)))
 
-    def _count(self, kind: str, succeeded: bool, settings: probes.Settings) -> bool:
+    def _count(self, kind: str, succeeded: bool, settings: ProbeSettings) -> bool:
         """Record a result, and return whether this probe is finished."""
         before, old = self.health, self._verdicts[kind]
-        new = self._verdicts[kind] = probes.after(old, succeeded, settings)
+        new = self._verdicts[kind] = next_verdict(old, succeeded, settings)
         if kind == "startup":
             self._dead = not new.passed and not succeeded and new.run >= settings.failure_threshold
             if new.passed:
@@ -100,7 +145,7 @@ class ContainerProber:
             self._on_change()
         return kind == "startup" and (new.passed or self._dead)
 
-    async def _check(self, kind: str, settings: probes.Settings) -> bool:
+    async def _check(self, kind: str, settings: ProbeSettings) -> bool:
         problem = warning = ""
         margin_s = _MARGIN_S if self._probes[kind].keys() & {"exec", "grpc"} else 0.0
         try:

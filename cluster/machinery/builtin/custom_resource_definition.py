@@ -6,11 +6,11 @@ from collections.abc import Iterable
 
 from cluster.machinery import keys, meta
 from cluster.machinery.builtin.kind import BuiltIn
-from cluster.machinery.customresources import defaulting as definition_defaults
 from cluster.machinery.customresources import definition, validation
+from cluster.machinery.meta import Object
 from cluster.machinery.status import Cause
 from cluster.machinery.strategy import SPEC_AND_METADATA, Strategy
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validation.field import ErrorList
 
 NAME_CLAIMS = keys.CLAIMS + "definitions/"
 NAME_SPACES = {
@@ -21,6 +21,20 @@ NAME_SPACES = {
     "listKind": "kinds",
 }
 """Within a group, resource names must be unique, and so must kind names."""
+
+
+def apply_defaults(crd: Object) -> None:
+    """Set the defaults in place."""
+    spec = crd.get("spec") or {}
+    names = spec.get("names") or {}
+    kind = names.get("kind")
+    if kind:
+        names.setdefault("singular", kind.lower())
+        names.setdefault("listKind", f"{kind}List")
+    conversion = spec.setdefault("conversion", {"strategy": "None"})
+    service = ((conversion.get("webhook") or {}).get("clientConfig") or {}).get("service")
+    if service is not None:
+        service.setdefault("port", 443)
 
 
 class DefinitionStrategy(Strategy):
@@ -99,6 +113,6 @@ def _storage_versions(obj: Object) -> list[str]:
 
 KINDS = {
     "apiextensions.k8s.io/v1/customresourcedefinitions": BuiltIn(
-        strategy=DefinitionStrategy(), apply_defaults=definition_defaults.apply
+        strategy=DefinitionStrategy(), apply_defaults=apply_defaults
     ),
 }

@@ -12,7 +12,6 @@ from typing import Any
 from cluster.machinery import schema
 from cluster.machinery.errors import PatchError
 from cluster.machinery.patch import copied
-from cluster.machinery.patch.ordering import interleave, matches_order
 
 DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
@@ -20,6 +19,8 @@ DELETE_FROM = "$deleteFromPrimitiveList/"
 SET_ORDER = "$setElementOrder/"
 
 _NO_FIELD = schema.Field("")
+
+Key = Callable[[Any], Any]
 
 
 def apply(doc: dict[str, Any], patch: dict[str, Any], type_name: str) -> dict[str, Any]:
@@ -232,3 +233,40 @@ def _reorder(original: dict[str, Any], name: str, order: list[Any], field: schem
     current = original.get(name)
     if isinstance(current, list):
         original[name] = interleave(current, current, order, _key_of(field))
+
+
+# Orders a merged list: the patch orders its own items, and the live list orders the rest.
+
+
+def interleave(
+    merged: Sequence[Any], server: Sequence[Any], wanted: Sequence[Any], key: Key
+) -> list[Any]:
+    """`merged` sorted: items of `wanted` in that order, all others put between them.
+
+    An item that only the server has goes before the first wanted item that followed it on the
+    server, and never before one that it was already put behind (upstream's mergeSortedSlice).
+    """
+    rank = {key(item): at for at, item in reversed(list(enumerate(wanted)))}
+    live = {key(item): at for at, item in reversed(list(enumerate(server)))}
+    right = sorted((i for i in merged if key(i) in rank), key=lambda i: rank[key(i)])
+    left = sorted(
+        (i for i in merged if key(i) not in rank), key=lambda i: live.get(key(i), len(live))
+    )
+    at = 0
+    for item in left:
+        while at < len(right) and not _before(live, key(item), key(right[at])):
+            at += 1
+        right.insert(at, item)
+        at += 1
+    return right
+
+
+def _before(live: dict[Any, int], one: Any, other: Any) -> bool:
+    """Whether both are on the server and `one` comes first there."""
+    return one in live and other in live and live[one] < live[other]
+
+
+def matches_order(keys: Sequence[Any], order: Sequence[Any]) -> bool:
+    """Whether `keys` is a subsequence of `order`."""
+    rest = iter(order)
+    return all(any(key == wanted for wanted in rest) for key in keys)

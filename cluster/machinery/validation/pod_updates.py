@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any
+
 from cluster.machinery.patch import copied
-from cluster.machinery.validation import (
-    differences,
-    pod_annotations,
-    pod_resize,
-    pod_status,
-    pods,
-)
+from cluster.machinery.validation import pod_annotations, pod_resize, pod_status, pods
 from cluster.machinery.validation.affinity import REQUIRED
-from cluster.machinery.validation.field import ErrorList, Object
+from cluster.machinery.validation.field import ErrorList, Object, shown
 
 _IMMUTABLE = (
     "pod updates may not change fields other than `spec.containers[*].image`,"
@@ -19,6 +17,9 @@ _IMMUTABLE = (
     "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
     "to 1 if it was previously negative)"
 )
+
+MAX_SHOWN = 10
+MAX_CHARACTERS = 200
 
 
 def validate(new: Object, old: Object, errors: ErrorList, subresource: str) -> None:
@@ -69,7 +70,7 @@ def _ephemeral(after: Object, before: Object, errors: ErrorList) -> None:
         if name not in kept:
             errors.forbidden(path, f"{head} removed\n")
         elif kept[name] != old:
-            changes = differences.told(old, kept[name], "")
+            changes = describe_differences(old, kept[name], "")
             errors.forbidden(path, f"{head} changed\n{changes}")
 
 
@@ -85,7 +86,7 @@ def _spec(after: Object, before: Object, errors: ErrorList) -> None:
     _fewer_gates(after, before, errors)
     if before.get("schedulingGates"):
         _stricter_place(after, before, errors)
-    changes = differences.told(before, _with_what_may_change(after, before), "spec")
+    changes = describe_differences(before, _with_what_may_change(after, before), "spec")
     if changes:
         errors.forbidden("spec", f"{_IMMUTABLE}\n{changes}")
 
@@ -191,3 +192,32 @@ def _put(spec: Object, name: str, value: object) -> None:
         spec.pop(name, None)
     else:
         spec[name] = value
+
+
+# Describes the differences between two objects, for errors about immutable fields.
+
+
+def describe_differences(old: Any, new: Any, path: str) -> str:
+    """Format the first differences as the hunks of a diff."""
+    return "".join(
+        f"@@ {place} @@\n-{_short(before)}\n+{_short(after)}\n"
+        for place, before, after in islice(_places(old, new, path), MAX_SHOWN)
+    )
+
+
+def _short(value: Any) -> str:
+    text = shown(value)
+    return text if len(text) <= MAX_CHARACTERS else f"{text[:MAX_CHARACTERS]}..."
+
+
+def _places(old: Any, new: Any, path: str) -> Iterator[tuple[str, Any, Any]]:
+    if old == new or (old in (None, []) and new in (None, [])):
+        return
+    if isinstance(old, dict) and isinstance(new, dict):
+        for name in sorted(old.keys() | new.keys()):
+            yield from _places(old.get(name), new.get(name), f"{path}.{name}")
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for at, (before, after) in enumerate(zip(old, new, strict=True)):
+            yield from _places(before, after, f"{path}[{at}]")
+    else:
+        yield path, old, new

@@ -7,16 +7,15 @@ known yet are kept.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 import numpy as np
+from numpy.typing import NDArray
 
 from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
-from cluster.scheduler.columns.amounts import Amounts
 from cluster.scheduler.columns.catalog import Catalog
-from cluster.scheduler.columns.changes import Changes
 from cluster.scheduler.columns.labels import Labels
 from cluster.scheduler.columns.selector_counts import Owners, Question, SelectorCounts
 from cluster.scheduler.columns.table import Column, Numbers, Table
@@ -26,6 +25,73 @@ from cluster.scheduler.model.terms import NO_AFFINITY
 
 Taint = tuple[str, str, str]
 """(key, value, effect)"""
+
+
+class Changes:
+    """An append-only log of changed rows. Only the latest entries are kept."""
+
+    limit = 4096
+
+    def __init__(self) -> None:
+        self._rows: list[int] = []
+        self._start = 0
+
+    @property
+    def position(self) -> int:
+        return self._start + len(self._rows)
+
+    def add(self, row: int) -> None:
+        self._rows.append(row)
+        if len(self._rows) > self.limit:
+            half = len(self._rows) // 2
+            del self._rows[:half]
+            self._start += half
+
+    def everything(self) -> None:
+        """Invalidate all earlier results, because rows have moved."""
+        self._start += len(self._rows) + 1
+        self._rows.clear()
+
+    def since(self, position: int) -> NDArray[np.intp] | None:
+        """Return the distinct rows that changed after `position`, or None if any may have."""
+        if position < self._start:
+            return None
+        rows = self._rows[position - self._start :]
+        return np.array(sorted(set(rows)), np.intp)
+
+
+class Amounts:
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self.allocatable: dict[str, Column] = {}
+        self.requested: dict[str, Column] = {}
+        self.scored: dict[str, Column] = {}
+
+    def set_allocatable(self, row: int, given: Mapping[str, int]) -> None:
+        for name in given.keys() - self.allocatable.keys():
+            self.allocatable[name] = self._table.column()
+        for name, column in self.allocatable.items():
+            column.array[row] = given.get(name, 0)
+
+    def account(self, row: int, pod: PodInfo, sign: int) -> None:
+        self._add(self.requested, row, "pods", sign)
+        for name, number in pod.requests.items():
+            self._add(self.requested, row, name, sign * number)
+        for name, number in pod.scored.items():
+            self._add(self.scored, row, name, sign * number)
+
+    def _add(self, columns: dict[str, Column], row: int, name: str, number: int) -> None:
+        column = columns.get(name)
+        if column is None:
+            column = columns[name] = self._table.column()
+        column.array[row] += number
+
+    def read(self, columns: Mapping[str, Column], name: str) -> Numbers:
+        """Return a resource's whole array, or zeros if no node has the resource."""
+        if name in columns:
+            array: Numbers = columns[name].array
+            return array
+        return np.zeros(max(16, len(self._table)), np.int64)
 
 
 class Columns:

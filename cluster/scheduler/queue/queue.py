@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import heapq
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -14,7 +15,42 @@ from actors.seams import Clock
 from actors.seams.clock import TimerHandle
 from cluster.scheduler.framework.events import ClusterEvent
 from cluster.scheduler.model.pod_info import PodInfo
-from cluster.scheduler.queue.ordered import Ordered
+
+_SPARE = 64
+
+
+class KeyHeap:
+    """A heap with lazy deletion: removed entries stay in it and are skipped."""
+
+    def __init__(self) -> None:
+        self._heap: list[tuple[Any, int, str]] = []
+        self._current: dict[str, int] = {}
+        self._numbers = itertools.count()
+
+    def __len__(self) -> int:
+        return len(self._current)
+
+    def __contains__(self, key: str) -> bool:
+        return key in self._current
+
+    def put(self, key: str, order: Any) -> None:
+        """Add a key, or change its position if it is present."""
+        if len(self._heap) > 2 * len(self._current) + _SPARE:
+            self._heap = [each for each in self._heap if self._current.get(each[2]) == each[1]]
+            heapq.heapify(self._heap)
+        number = self._current[key] = next(self._numbers)
+        heapq.heappush(self._heap, (order, number, key))
+
+    def discard(self, key: str) -> bool:
+        return self._current.pop(key, None) is not None
+
+    def take_first(self) -> str | None:
+        while self._heap:
+            _, number, key = heapq.heappop(self._heap)
+            if self._current.get(key) == number:
+                del self._current[key]
+                return key
+        return None
 
 
 @dataclass
@@ -88,7 +124,7 @@ class SchedulingQueue:
     ) -> None:
         self._clock, self._rules = clock, rules
         self._first_backoff_s, self._max_backoff_s = first_backoff_s, max_backoff_s
-        self._active, self._early = Ordered(), Ordered()
+        self._active, self._early = KeyHeap(), KeyHeap()
         self._pods: dict[str, Waiting] = {}
         self._parked = _Parked()
         self._timers: dict[str, TimerHandle] = {}

@@ -34,8 +34,7 @@ from cluster.machinery.ip_families import IPV4, IPV6
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 from cluster.proxy import modes, rules, service_checks
 from cluster.proxy.locality import Ranges
-from cluster.proxy.owned_rules import OwnedRules
-from cluster.proxy.rules import Frontend, Here, Rule
+from cluster.proxy.rules import Frontend, Here, OwnedRules, Rule
 
 T = TypeVar("T")
 Object = dict[str, Any]

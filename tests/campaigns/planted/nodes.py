@@ -14,7 +14,7 @@ from cluster.dns.server import UdpServer
 from cluster.kubelet.cgroups.tree import Tree
 from cluster.kubelet.eviction.thresholds import Threshold
 from cluster.kubelet.kubelet import Kubelet
-from cluster.kubelet.probing import probes
+from cluster.kubelet.probing import prober
 from cluster.kubelet.probing.prober import ContainerProber
 from cluster.kubelet.runtimes.process import ProcessRuntime
 
@@ -140,7 +140,7 @@ PLANTED: dict[str, Patch] = {
     UNREADY: replace(ContainerProber, "health", _unready_is_dead),
     HURRIED: several(
         replace(ContainerProber, "health", _unready_is_dead),
-        replace(probes.Settings, "of", _probes_in_a_hurry),
+        replace(prober.ProbeSettings, "of", _probes_in_a_hurry),
     ),
 }
 

@@ -11,7 +11,7 @@ import ssl
 from collections.abc import Iterable
 from typing import Any, cast
 
-from actors.injection.relay import Relay
+from actors.injection.links import Relay
 from actors.seams.network import ProtocolFactory, SystemNetwork
 
 Address = tuple[str, int]

@@ -13,7 +13,7 @@ import pytest
 from actors.errors import ActorError
 from actors.seams.randomness import seeded_randomness
 from cluster.apiserver.injection import rules
-from cluster.chaos import partitions, report, targets, verdict
+from cluster.chaos import component_actions, report, targets, verdict
 from cluster.chaos.actions import Actions
 from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, Target, moments, read
@@ -161,13 +161,18 @@ def test_a_shape_is_made_of_all_that_fit_unless_it_says_how_many() -> None:
 
 def test_a_bridge_alone_reaches_both_halves() -> None:
     left, right = ["a", "b"], ["d", "e"]
-    assert partitions.cuts("Bridge", "abcde") == {"a": right, "b": right, "d": left, "e": left}
+    assert component_actions.partition_cuts("Bridge", "abcde") == {
+        "a": right,
+        "b": right,
+        "d": left,
+        "e": left,
+    }
 
 
 @pytest.mark.parametrize("count", range(4, 10))
 def test_in_a_ring_each_reaches_a_majority_of_its_own(count: int) -> None:
     names = "abcdefghi"[:count]
-    cuts = partitions.cuts("Ring", names)
+    cuts = component_actions.partition_cuts("Ring", names)
     reached = {frozenset(names) - {*others} for others in cuts.values()}
     assert len(reached) == count
     assert all(count / 2 < len(each) < count for each in reached)

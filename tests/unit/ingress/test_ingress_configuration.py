@@ -27,7 +27,7 @@ from cluster.ingress.routes import (
 )
 from cluster.machinery import endpoints
 from cluster.machinery.endpoints import Backend as Endpoint
-from cluster.proxy import topology
+from cluster.proxy import rules
 
 WEB = ServicePort("default", "web", 80)
 ODD = ["a b", "'", "\\", "x' }", "} if TRUE", "%[env(HOME)]", "${HOME}", "#", '"', "-f", "é'\\''"]
@@ -125,8 +125,8 @@ def test_a_machine_serves_what_comes_to_it_by_its_own_haproxy() -> None:
     ]
     found = endpoints.of_port(front["spec"]["ports"][0], pieces)
     for node, address in (("a", "10.0.0.1"), ("b", "10.0.0.1"), ("c", "10.0.0.2")):
-        assert [each.host for _, each in topology.nearest(found, node, "")] == [address]
-    assert len(topology.nearest(found, "without-haproxy", "")) == 2
+        assert [each.host for _, each in rules.by_topology_hints(found, node, "")] == [address]
+    assert len(rules.by_topology_hints(found, "without-haproxy", "")) == 2
 
 
 def test_names_in_a_certificate_are_those_of_hosts_or_left_out() -> None:

@@ -14,7 +14,7 @@ import pytest
 from patience import seconds
 
 from cluster.kubelet.allocation.resources import Swap, of_container
-from cluster.kubelet.cgroups import allowance, delegation, detection, resources
+from cluster.kubelet.cgroups import allowance, detection, resources
 from cluster.kubelet.cgroups.limits import (
     UNLIMITED,
     Limits,
@@ -330,7 +330,7 @@ def test_groups_are_inside_the_unit_that_may_divide_its_own(
 ) -> None:
     own, root = _opened(tmp_path, *unit)
     if os.geteuid() == 0:
-        assert own.endswith(f"/{delegation.PROCESSES}")
+        assert own.endswith(f"/{detection.PROCESSES}")
         assert os.path.dirname(root) == V2 + os.path.dirname(own)
     else:  # systemd delegates the user's whole service tree to the user.
         service = f"user@{os.geteuid()}.service"
@@ -345,7 +345,7 @@ def test_groups_are_inside_the_container_that_a_cluster_runs_in(
         pytest.skip("needs root")
     container = ["unshare", "--cgroup", "--mount", "sh", "-ec", OF_A_CONTAINER, "sh"]
     own, root = _opened(tmp_path, *unit, *container)
-    assert own == f"/{delegation.PROCESSES}"
+    assert own == f"/{detection.PROCESSES}"
     assert os.path.dirname(root) == V2
 
 

@@ -11,7 +11,7 @@ import pytest
 from patience import seconds
 
 from actors.seams import system_seams
-from cluster.kubelet.containers import container_config, downward, env_files, environment, logs
+from cluster.kubelet.containers import container_config, downward, environment, logs
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.pods import sandbox, sysctls
@@ -92,13 +92,13 @@ def test_what_is_missing_is_named(source: dict[str, Any], message: str) -> None:
     ],
 )
 def test_variables_are_read_from_files_as_shells_read_them(text: str, value: str) -> None:
-    assert env_files.value_of(text, "X") == value
+    assert environment.value_in_file(text, "X") == value
 
 
 @pytest.mark.parametrize("text", ["A=1", 'A="1"', "A", "A ='1'", "='1'", "A='1''2'", "A='1"])
 def test_what_is_no_assignment_is_named_by_its_line(text: str) -> None:
     with pytest.raises(ValueError, match="line 2 is no"):
-        env_files.value_of(f"\n{text}\n", "X")
+        environment.value_in_file(f"\n{text}\n", "X")
 
 
 def test_a_variable_may_come_from_a_file_of_a_volume() -> None:

@@ -19,13 +19,7 @@ from typing import Any
 import pytest
 from patience import eventually
 
-from cluster.kubelet.network import (
-    availability,
-    firewall,
-    namespaces,
-    node_network,
-    overlay,
-)
+from cluster.kubelet.network import availability, namespaces, node_network, overlay
 from cluster.kubelet.network.node_network import NodeNetwork
 from cluster.kubelet.network.pod_networks import PodNetworks, gateways, release_all
 from cluster.kubelet.runtimes import reap
@@ -220,8 +214,8 @@ def test_firewalld_trusts_the_pods_of_a_node_as_long_as_it_is_there(
     program.write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/said\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    firewall.admit("10.16.1.0/24")
-    firewall.forget("10.16.1.0/24")
+    node_network.open_firewall("10.16.1.0/24")
+    node_network.close_firewall("10.16.1.0/24")
     assert (tmp_path / "said").read_text().splitlines() == [
         "-q --state",
         "-q --zone=trusted --add-source=10.16.1.0/24",

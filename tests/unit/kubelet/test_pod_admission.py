@@ -8,7 +8,7 @@ import pytest
 from kubelet_rig import Rig, run
 
 from cluster.kubelet.host import node_object
-from cluster.kubelet.pods import admission, feature_checks
+from cluster.kubelet.pods import admission, pod_admission
 from cluster.machinery.host_ports import Port
 
 Object = dict[str, Any]
@@ -149,9 +149,9 @@ def test_a_pod_whose_host_port_is_taken_fails_at_once_and_its_successor_runs(rig
 def test_what_a_node_cannot_do_it_refuses_instead_of_leaving_it_out(
     spec: Object, refused: str
 ) -> None:
-    refusal = feature_checks.refusal(pod(**spec), strict_groups=False, app_armor=False)
+    refusal = pod_admission.unsupported_feature(pod(**spec), strict_groups=False, app_armor=False)
     assert (refusal[0] if refusal else "") == refused
-    able = feature_checks.refusal(pod(**spec), strict_groups=True, app_armor=True)
+    able = pod_admission.unsupported_feature(pod(**spec), strict_groups=True, app_armor=True)
     assert (able is None) == (refused != "PodOSNotSupported")
 
 

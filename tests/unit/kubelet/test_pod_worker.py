@@ -17,7 +17,7 @@ from cluster.kubelet.pods.pod_worker import (
     Start,
     StartFailure,
 )
-from cluster.kubelet.probing import probes
+from cluster.kubelet.probing import prober
 from cluster.kubelet.runtimes.base import Container
 
 NOW_S = 1_767_225_600.0  # 2026-01-01T00:00:00Z
@@ -255,13 +255,13 @@ def test_a_phase_that_is_final_stays() -> None:
 
 
 def test_probe_thresholds_count_results_in_a_row() -> None:
-    settings = probes.Settings(success_threshold=2, failure_threshold=3)
-    verdict, seen = probes.first("readiness"), []
+    settings = prober.ProbeSettings(success_threshold=2, failure_threshold=3)
+    verdict, seen = prober.initial_verdict("readiness"), []
     for result in (True, True, False, False, True, False, False, False):
-        verdict = probes.after(verdict, result, settings)
+        verdict = prober.next_verdict(verdict, result, settings)
         seen.append(verdict.passed)
     assert seen == [False, True, True, True, True, True, True, False]
-    assert probes.first("liveness").passed
+    assert prober.initial_verdict("liveness").passed
 
 
 def with_rules(*rules: Any, **more: Any) -> dict[str, Any]:

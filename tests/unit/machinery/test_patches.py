@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.machinery.errors import PatchError, PatchTestFailed
-from cluster.machinery.patch import json_patch, merge_patch, ordering, strategic
+from cluster.machinery.patch import json_patch, merge_patch, strategic
 
 POD = "k8s.io.api.core.v1.Pod"
 POD_SPEC = "k8s.io.api.core.v1.PodSpec"
@@ -221,7 +221,7 @@ def test_an_impossible_strategic_patch_is_refused(patch: dict[str, Any]) -> None
 @given(st.lists(st.integers(0, 9), unique=True), st.lists(st.integers(0, 9), unique=True))
 def test_interleaving_keeps_both_orders(server: list[int], wanted: list[int]) -> None:
     merged = server + [item for item in wanted if item not in server]
-    result = ordering.interleave(merged, server, wanted, lambda item: item)
+    result = strategic.interleave(merged, server, wanted, lambda item: item)
     assert sorted(result) == sorted(merged)
     assert [item for item in result if item in wanted] == wanted
     rest = [item for item in server if item not in wanted]

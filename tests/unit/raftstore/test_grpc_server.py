@@ -18,10 +18,9 @@ from patience import seconds
 from actors.seams import system_seams
 from campaigns.store.processes import free_addresses
 from raftstore.grpc_server import frames
-from raftstore.grpc_server.call import Call
+from raftstore.grpc_server.call import MAX_MESSAGE_BYTES, Call, framed
 from raftstore.grpc_server.connection import MAX_UNSENT_BYTES
 from raftstore.grpc_server.headers import HeaderReader, block
-from raftstore.grpc_server.messages import MAX_MESSAGE_BYTES, framed
 from raftstore.grpc_server.request import JSON, Request
 from raftstore.grpc_server.server import Server
 from raftstore.grpc_server.status import CallFailed, StatusCode

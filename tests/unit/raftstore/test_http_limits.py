@@ -14,10 +14,9 @@ from patience import comes_true
 from actors import collector
 from actors.seams import system_seams
 from raftstore.grpc_server import connection, frames, limits
-from raftstore.grpc_server.call import Call
+from raftstore.grpc_server.call import MAX_MESSAGE_BYTES, Call, framed
 from raftstore.grpc_server.headers import HeaderReader, Headers
 from raftstore.grpc_server.limits import PingPolicy
-from raftstore.grpc_server.messages import MAX_MESSAGE_BYTES, framed
 from raftstore.grpc_server.request import TEXT, Request
 from raftstore.grpc_server.server import Server
 from raftstore.grpc_server.stream import WINDOW_BYTES

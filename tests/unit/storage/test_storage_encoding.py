@@ -4,7 +4,7 @@ import pytest
 
 from cluster.machinery import keys, resources
 from cluster.machinery.status import ApiError
-from cluster.storage import continuation, encoding
+from cluster.storage import encoding, listing
 
 
 def test_splicing_adds_the_version_and_unsplicing_takes_it_away() -> None:
@@ -34,10 +34,10 @@ def test_keys_are_those_of_the_contract() -> None:
 @pytest.mark.parametrize("token", ["x", "e30", "bm90IGpzb24", "eyJ2IjoxfQ", "W10"])
 def test_a_token_that_is_not_ours_is_a_bad_request(token: str) -> None:
     with pytest.raises(ApiError) as caught:
-        continuation.decode(token)
+        listing.decode_continuation(token)
     assert caught.value.code == 400
 
 
 def test_tokens_survive_the_round_trip() -> None:
-    token = continuation.Continuation(17, "default/ü")
-    assert continuation.decode(token.encode()) == token
+    token = listing.Continuation(17, "default/ü")
+    assert listing.decode_continuation(token.encode()) == token

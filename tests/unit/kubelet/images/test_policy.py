@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from cluster.kubelet.containers.backoff import Limits
-from cluster.kubelet.images import collection, reporting
+from cluster.kubelet.host import node_object
+from cluster.kubelet.images import collection
 from cluster.kubelet.images.access import ImageAccess
 from cluster.kubelet.images.collection import Disk, ImageCollector, Seen, Thresholds
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request, policy_of
@@ -240,6 +241,6 @@ def test_what_nobody_has_used_for_long_goes_though_there_is_room() -> None:
 
 
 def test_the_node_tells_its_largest_images() -> None:
-    found = reporting.of_node([image(f"i{n}", n) for n in range(80)])
+    found = node_object.image_list([image(f"i{n}", n) for n in range(80)])
     assert len(found) == 50
     assert found[0] == {"names": ["i79"], "sizeBytes": 79}

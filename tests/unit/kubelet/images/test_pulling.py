@@ -21,10 +21,11 @@ from registries import (
 )
 
 from actors.seams import system_seams
-from cluster.kubelet.images import credentials, documents, retries, settings
+from cluster.kubelet.images import credentials, documents, settings
 from cluster.kubelet.images.layers import Bounds
 from cluster.kubelet.images.local import LocalImages
 from cluster.kubelet.images.names import parse
+from cluster.kubelet.images.registry import RETRIES, retry_delay_s
 from cluster.kubelet.images.roots import Roots
 from cluster.kubelet.images.store import ImageStore
 from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
@@ -280,7 +281,7 @@ def test_transient_errors_are_retried_up_to_a_limit(own: OwnRegistry, store: Ima
     own.rejections = {part: [(429, "0"), (503, "0")] for part in ("/manifests", "/token", "/blobs")}
     pull(store, f"{own.address}/app:1", KNOWN, **{"*": {}})
     assert not any(own.rejections.values())
-    own.rejections = {"/manifests": [(429, "0")] * (retries.RETRIES + 2)}
+    own.rejections = {"/manifests": [(429, "0")] * (RETRIES + 2)}
     assert "429" in failure(store, f"{own.address}/other:1", KNOWN, **{"*": {}})
     assert len(own.rejections["/manifests"]) == 1
 
@@ -298,7 +299,7 @@ def test_transient_errors_are_retried_up_to_a_limit(own: OwnRegistry, store: Ima
 def test_the_retry_delay_follows_retry_after(
     status: int, retry_after: str, expected_s: float | None
 ) -> None:
-    assert retries.delay_s(status, retry_after, attempt=2, wall_s=100) == expected_s
+    assert retry_delay_s(status, retry_after, attempt=2, wall_s=100) == expected_s
 
 
 def test_only_loopback_registries_fall_back_to_plain_http(
