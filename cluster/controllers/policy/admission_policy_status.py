@@ -62,7 +62,7 @@ class AdmissionPolicyStatus(Controller):
         described = definition.schema_of(found[1]) if found is not None else None
         if not described:
             return None
-        root = cel_types.type_of(structural.parse(described), name)
+        root = cel_types.named_type(structural.parse(described), name)
         metadata = {"metadata": schema_types.of(schema.OBJECT_META)}
         texts = {"apiVersion": types.STRING, "kind": types.STRING}
         fields = {**((root.fields or {}) if root is not None else {}), **texts, **metadata}

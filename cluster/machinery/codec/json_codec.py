@@ -15,6 +15,7 @@ from cluster.machinery.errors import BadRequest
 _ESCAPES = ((b"&", b"\\u0026"), (b"<", b"\\u003c"), (b">", b"\\u003e"))
 
 _NOT_TOKENS = bytes(set(range(256)) - set(b"[{,:"))
+_NOT_OPENING = bytes(set(range(256)) - set(b"[{"))
 
 YIELD_GIL: ContextVar[bool] = ContextVar("yield_gil", default=False)
 """Set in worker threads: `loads` must not hold the GIL for long there."""
@@ -86,9 +87,13 @@ def decode_any(body: bytes) -> Any:
         value = loads(body)
     except ValueError as error:
         raise BadRequest(f"invalid JSON: {error}") from error
-    if body.count(b"{") + body.count(b"[") >= limits.MAX_DEPTH and limits.is_too_deep(value):
+    if _may_be_too_deep(body) and limits.is_too_deep(value):
         raise BadRequest(f"invalid JSON: nested more than {limits.MAX_DEPTH} deep")
     return value
+
+
+def _may_be_too_deep(text: bytes) -> bool:
+    return len(text.translate(None, _NOT_OPENING)) >= limits.MAX_DEPTH
 
 
 def escaped(text: bytes) -> bytes:

@@ -44,8 +44,15 @@ def escape(name: str) -> str | None:
     return _ESCAPED.sub(lambda match: _ESCAPES[match.group()], name)
 
 
-def type_of(node: Structural, name: str = SELF_TYPE) -> Type | None:
+def type_of(node: Structural) -> Type | None:
     """Return a node's CEL type, or None if CEL cannot access the node."""
+    found: Type | None = node.cel_type or named_type(node, SELF_TYPE)
+    node.cel_type = found
+    return found
+
+
+def named_type(node: Structural, name: str) -> Type | None:
+    """Like `type_of`, with a name for the type that messages show."""
     if node.int_or_string:
         return types.DYN
     if node.type == "string":
@@ -74,7 +81,7 @@ def _string(node: Structural) -> Type:
 
 
 def _list(node: Structural, name: str) -> Type | None:
-    element = type_of(node.items, f"{name}.@idx") if node.items is not None else None
+    element = named_type(node.items, f"{name}.@idx") if node.items is not None else None
     if element is None:
         return None
     return types.list_of(element, max_items(node))
@@ -107,15 +114,13 @@ def least_bytes(node: Structural) -> int:
 
 def _object(node: Structural, name: str) -> Type | None:
     if node.additional is not None:
-        value = type_of(node.additional, f"{name}.@elem")
+        value = named_type(node.additional, f"{name}.@elem")
         if value is None:
             return None
         return types.map_of(_KEY, value, max_items(node))
     fields: dict[str, Type] = {}
-    for own, child in node.properties.items():
-        escaped = escape(own)
-        found = type_of(child, f"{name}.{own}")
-        if escaped is not None and found is not None:
+    for own, (escaped, child) in _cel_fields(node).items():
+        if (found := named_type(child, f"{name}.{own}")) is not None:
             fields[escaped] = found
     if node.is_resource:
         fields |= _resource_fields(name)

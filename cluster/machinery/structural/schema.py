@@ -64,6 +64,8 @@ class Structural:
     added plus properties visited."""
     checks: Sequence[Any] | None = None
     """The value validations that the node uses. `values` selects them on first use."""
+    cel_type: Any = None
+    """The type of `self` in the node's rules. `cel_types` fills it in on first use."""
     cel_fields: Mapping[str, tuple[str, Structural]] | None = None
     """The CEL name and the schema of each property. `cel_types` fills it in on first use."""
 
@@ -73,8 +75,7 @@ class Structural:
 
     def children(self) -> list[Structural]:
         """The schemas below."""
-        found = list(self.properties.values())
-        return [*found, *(c for c in (self.items, self.additional) if c is not None)]
+        return [*self.properties.values(), *filter(None, (self.items, self.additional))]
 
 
 def parse(raw: Raw, root: bool = True) -> Structural:
@@ -99,19 +100,24 @@ def parse(raw: Raw, root: bool = True) -> Structural:
         list_map_keys=tuple(raw.get("x-kubernetes-list-map-keys") or ()),
         rules=tuple(raw.get("x-kubernetes-validations") or ()),
     )
-    below = node.children()
     node.is_resource = root or node.embedded
     node.python_type = int if node.int_or_string else PYTHON_TYPES.get(node.type)
-    node.has_embedded = node.embedded or any(child.has_embedded for child in below)
-    node.defaulted = tuple(each for each in node.properties.items() if each[1].has_defaults)
-    node.has_rules = bool(node.rules) or any(child.has_rules for child in below)
-    node.has_defaults = node.has_default or any(child.has_defaults for child in below)
+    node.has_rules, node.has_embedded = bool(node.rules), node.embedded
+    node.has_defaults = node.has_default
+    below = node.children()
+    for child in below:
+        node.has_rules |= child.has_rules
+        node.has_embedded |= child.has_embedded
+        node.has_defaults |= child.has_defaults
     if node.has_default:
         value_bytes = limits.MAX_OBJECT_BYTES // limits.MAX_VALUES
         default = raw["default"]
         node.default_bytes = max(
             len(json_codec.encode(default)), value_bytes * sum(limits.levels(default))
         )
+    if not below:
+        return node
+    node.defaulted = tuple(each for each in node.properties.items() if each[1].has_defaults)
     names = sum(len(name) if child.has_default else 1 for name, child in node.properties.items())
     own = names + sum(map(_filled_bytes, below))
     node.growth = min(max([own, *(child.growth for child in below)]), limits.MAX_OBJECT_BYTES)
