@@ -16,10 +16,10 @@ from actors.injection.inject import EVIDENCE
 from actors.ports import is_this_host
 from cluster.chaos.targets import Picture
 from cluster.compose import per_host, store_access
-from cluster.compose.adding import EXPERIMENT_CONTROLLER
+from cluster.compose.adding import EXPERIMENT_CONTROLLER, LOAD_GENERATOR
 from cluster.kubelet.runtimes import power
 
-NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER, *per_host.KINDS)
+NO_TARGETS = ("supervisor", EXPERIMENT_CONTROLLER, LOAD_GENERATOR, *per_host.KINDS)
 RESTART_S = 60.0
 REQUEST_TIMEOUT_S, EVIDENCE_TIMEOUT_S = 30.0, 5.0
 _threads = ThreadPoolExecutor(64, "chaos-control")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,8 @@ from cluster.compose.layout import Instance, Layout, fleet_address, usual_ports,
 from cluster.compose.nodes import fleet_actor, node_actor
 from cluster.pki import Authority, KeyPair
 
-EXPERIMENT_CONTROLLER = "experiment-controller"
+EXPERIMENT_CONTROLLER, LOAD_GENERATOR = "experiment-controller", "load-generator"
+MAX_LOAD_GENERATORS = 16
 
 
 def experiment_controller(cluster: ClusterSpec, *, allow_commands: bool) -> ActorSpec:
@@ -34,6 +35,40 @@ def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority
 
     For `picture`, see `actors.discovery`. Raises ValueError if no API server has an address yet.
     """
+    builder = _builder(cluster, picture, authority)
+    first = builder.layout.api_servers[0]
+    address = fleet_address(cluster, 0) if first.address.startswith("127.") else first.address
+    (placed,) = with_ports([Instance("fleet-0", first.machine, address)], cluster.ports)
+    builder.layout = replace(builder.layout, fleets=(placed,))
+    return fleet_actor(builder, placed)
+
+
+def load_generators(
+    cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority, watchers: int,
+    namespace: str,
+) -> list[ActorSpec]:  # fmt: skip
+    """Divide the watchers of a stress test among the hosts. Returns none for a single host."""
+    kinds = ("api-server", "fleet", "node", "store")
+    ready = {each["host"] for each in picture.values() if each["kind"] in kinds and each["ready"]}
+    hosts = sorted(ready)[: min(watchers, MAX_LOAD_GENERATORS)]
+    if len(hosts) < 2:
+        return []
+    builder, specs = _builder(cluster, picture, authority), []
+    for index, host in enumerate(hosts):
+        name, count = f"{LOAD_GENERATOR}-{index}", len(range(index, watchers, len(hosts)))
+        # Fleets may watch all pods too, so no administrator's key has to leave this host.
+        client, files = builder.client(name, "system:simulated-nodes")
+        config = {"client": client, "namespace": namespace, "count": count}
+        component = ComponentSpec("cluster.stress.remote_watchers:Watchers", config)
+        placed = Instance(name, Machine.pinned(host), "")
+        specs.append(builder.spec(placed, LOAD_GENERATOR, [component], files))
+    return specs
+
+
+def _builder(
+    cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority
+) -> ActorSpecBuilder:
+    """Return a builder for clients of the running API servers."""
     servers = tuple(
         _placed(name, entry)
         for name, entry in sorted(picture.items())
@@ -41,12 +76,9 @@ def fleet(cluster: ClusterSpec, picture: Mapping[str, Any], authority: Authority
     )
     if not servers:
         raise ValueError("no API server runs yet")
-    first = servers[0]
-    address = fleet_address(cluster, 0) if first.address.startswith("127.") else first.address
-    (placed,) = with_ports([Instance("fleet-0", first.machine, address)], cluster.ports)
-    layout = Layout((), servers, (), (), (), (placed,), cluster.api_port)
+    layout = Layout((), servers, (), (), (), (), cluster.api_port)
     keys = Keys(authority.pair, b"", b"", new_front_proxy(cluster.name))
-    return fleet_actor(ActorSpecBuilder(cluster, layout, keys), placed)
+    return ActorSpecBuilder(cluster, layout, keys)
 
 
 def _placed(name: str, entry: Mapping[str, Any]) -> Instance:

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Sequence
 
+from actors import control
+from actors.errors import ActorError
 from actors.tasks import Tasks, end
 from cluster.chaos.history import Call
 from cluster.chaos.verdict import Observed, Row
 from cluster.client.paths import resource_of
-from cluster.stress import faults, verdict
+from cluster.stress import faults, remote_watchers, verdict
 from cluster.stress.load import NAMESPACE, SET_LABEL, Plan, Population
 from cluster.stress.pod_tracker import PodTracker
 from cluster.stress.profile import Profile
 from cluster.stress.runner import Say
 from cluster.stress.session import Session
 
-POLL_S, SETTLE_S = 0.5, 60.0
+POLL_S, SETTLE_S, GENERATORS_POLL_S = 0.5, 60.0, 1.0
 
 
 class SteadyLoad:
@@ -29,8 +32,21 @@ class SteadyLoad:
         self._sets += profile.objects
         self._populations: list[Population] = []
         self._experiment: Row | None = None
+        self._generators = remote_watchers.Progress({})
+        self._folder = ""
         self.findings = verdict.Findings()
         self.tracker = PodTracker(lambda pod: pod["metadata"]["labels"].get(SET_LABEL, ""))
+
+    def use_generators(self, folder: str, names: Sequence[str]) -> None:
+        """Leave the watchers to these actors of the cluster in `folder`, if there are any."""
+        self._folder, self._generators = folder, remote_watchers.Progress(dict.fromkeys(names, 0))
+
+    async def _follow_generators(self, session: Session) -> None:
+        while True:
+            with contextlib.suppress(ActorError):  # The next report includes these bytes.
+                actors = await asyncio.to_thread(control.call, self._folder, {"verb": "status"})
+                session.watched_bytes += self._generators.update(actors)
+            await asyncio.sleep(GENERATORS_POLL_S)
 
     @property
     def calls(self) -> Sequence[Call]:
@@ -39,8 +55,11 @@ class SteadyLoad:
     async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
         await session.create_namespace(NAMESPACE)
         await session.await_account(NAMESPACE)
-        for _ in range(self._plan.watchers):
-            tasks.keep("stress", lambda: session.watch(resource_of("pods"), NAMESPACE))
+        if self._generators.received_bytes:
+            tasks.keep("stress", lambda: self._follow_generators(session))
+        else:
+            for _ in range(self._plan.watchers):
+                tasks.keep("stress", lambda: session.watch(resource_of("pods"), NAMESPACE))
         lists = []
         for spec in self._sets:
             first = spec.build(1)
@@ -92,6 +111,8 @@ class SteadyLoad:
             found.doubts.append("writes and pod starts are measured only under churn; set --churn")
         if plan.watchers and found.pods and not session.watched_bytes:
             found.doubts.append("the watchers received no event")
+        elif found.pods:  # An experiment may take down a generator's host on purpose.
+            (found.warnings if plan.experiment else found.doubts).extend(self._generators.doubts())
         result = verdict.judge(seen, found, self._profile.failed_percent)
         seconds = result["figures"]["seconds"]
         result["figures"] |= {

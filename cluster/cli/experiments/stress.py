@@ -22,7 +22,7 @@ from cluster.chaos import runs, summaries
 from cluster.chaos.verdict import PASSED, Row
 from cluster.cli.directory import clusters
 from cluster.cli.errors import FAILED, USAGE, CommandError
-from cluster.cli.experiments import experiment_files
+from cluster.cli.experiments import experiment_files, load_generators
 from cluster.cli.nodes import simulated_nodes
 from cluster.cli.progress import Progress
 from cluster.cli.tables import lines
@@ -78,8 +78,11 @@ def run(
     progress = Progress(quiet=output == "json")
     with (
         _own_run(cluster, progress) as run_id,
+        load_generators.running(cluster, 0 if config else watchers, progress) as generators,
         runs.begin(cluster.folder, about, b"", runs.STRESS_DIRECTORY) as record,
     ):
+        if isinstance(workload, SteadyLoad):
+            workload.use_generators(cluster.folder, generators)
         model = replace(MODEL, labels=[*MODEL.labels, (RUN_LABEL, run_id)])
         simulated_nodes.add(cluster, nodes, model, PREFIX, simulated_nodes.WAIT_S, progress)
         result = asyncio.run(_until_stopped(cluster, run_id, workload, progress, record)) | about

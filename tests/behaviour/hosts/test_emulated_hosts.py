@@ -79,3 +79,16 @@ def test_experiments_break_another_host_and_rays_head_and_both_return(tmp_path: 
         assert (survived.returncode == 0) == (action == "UnplugHost")
     file.write_text(HOST_FAULTS.replace("ACTION, target: {kind: node}", "KillRayHead"))
     assert "Ray heads exited: 1" in hosts("run", "1", "raykube", "chaos", "run", str(file))
+
+
+@pytest.mark.more
+@pytest.mark.timeout(900)
+def test_a_stress_test_spreads_its_servers_fleets_and_watchers_over_the_hosts() -> None:
+    hosts("create", "2")
+    options = ("--ray-address=auto", "--nodes=0", "--members=1", "--api-servers=2", "--fleets=2")
+    hosts("run", "1", "raykube", "up", *options, "--wait=10m")
+    load = ("--nodes=4", "--pods=20", "--churn=2/s", "--watchers=5", "--duration=5s")
+    done = tried("run", "1", "raykube", "stress", *load, "--profile=faults")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "Starting 5 watchers on 2 hosts" in done.stdout + done.stderr
+    assert "load-generator" not in hosts("run", "1", "raykube", "status")
