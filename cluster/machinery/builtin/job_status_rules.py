@@ -42,7 +42,8 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     if now & _ENDS:
         _ended(status, changed, spec_of(new), errors)
     if changed & {"ready", "active"} and (status.get("ready") or 0) > (status.get("active") or 0):
-        errors.invalid("status.ready", status["ready"], "cannot set more ready pods than active")
+        text = "cannot set more ready pods than active"
+        errors.invalid("status.ready", status.get("ready") or 0, text)
     _indexes(status, changed, spec_of(new), errors)
 
 
