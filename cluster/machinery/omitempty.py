@@ -27,8 +27,8 @@ _NOT_FILLED = {
 """Stored pod templates lack these fields. During a rolling upgrade, the controllers of an earlier
 release would take an added zero for a new template, and replace all pods."""
 _INVALID_IF_EMPTY = {
-    "k8s.io.api.autoscaling.v2.HPAScalingRules": "policies",
-    "k8s.io.api.core.v1.EphemeralContainer": "restartPolicyRules",
+    "k8s.io.api.autoscaling.v2.HPAScalingRules": ("policies",),
+    "k8s.io.api.core.v1.EphemeralContainer": ("ports", "resizePolicy", "restartPolicyRules"),
 }
 """Upstream's validation rejects these lists if they are present but empty."""
 _ZEROS: dict[str, Any] = {
@@ -60,7 +60,7 @@ def _struct(type_name: str) -> _Struct:
         *definition.written,
         *lists,
         *schema.pointers(type_name),
-        _INVALID_IF_EMPTY.get(type_name),
+        *_INVALID_IF_EMPTY.get(type_name, ()),
     }
     return _Struct(
         frozenset(

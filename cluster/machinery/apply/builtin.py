@@ -41,6 +41,7 @@ def _filled(name: str) -> MapType:
         target, definition = _struct(one), tables.definition(one)
         target.zeros = omitempty.zeros(one) | dict.fromkeys(definition.nullable)
         target.fields = {key: type_of_field(field) for key, field in definition.fields.items()}
+        target.untyped = any(f.type == tables.RAW_EXTENSION for f in definition.fields.values())
         for field in definition.fields.values():
             inner = field.type.lstrip("[]{}")
             if inner not in seen and (found := tables.find(inner)) and not found.scalar:

@@ -105,7 +105,8 @@ def _slice_ports(ports: Sequence[Object], errors: ErrorList) -> None:
         if name in names:
             errors.duplicate(f"{path}.name", name)
         names.add(name)
-        errors.one_of(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
+        if port.get("protocol") not in PROTOCOLS:
+            errors.not_supported(f"{path}.protocol", port.get("protocol"), PROTOCOLS)
         if (spoken := port.get("appProtocol")) is not None:
             errors.all_invalid(f"{path}.appProtocol", spoken, formats.qualified_name(spoken))
 

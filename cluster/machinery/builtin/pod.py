@@ -236,11 +236,11 @@ class PodStrategy(Strategy):
         """`/ephemeralcontainers` and `/resize` write only their part of the spec."""
         spec = new.get("spec") or {}
         keep(new, old, "status")
-        for name in CLIENTS_METADATA:
-            keep(new["metadata"], old["metadata"], name)
         lists = ("containers", "initContainers") if subresource == "resize" else ()
         if any(len(spec.get(n) or ()) != len(old["spec"].get(n) or ()) for n in lists):
             return  # Validation rejects the whole request.
+        for name in CLIENTS_METADATA:
+            keep(new["metadata"], old["metadata"], name)
         new["spec"] = copied(old["spec"])
         if subresource == "ephemeralcontainers":
             keep(new["spec"], spec, "ephemeralContainers")

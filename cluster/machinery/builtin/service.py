@@ -174,9 +174,10 @@ def _drop_what_the_old_type_needed(spec: Object, before: Object) -> None:
                 spec.pop(name, None)
     if _may_have_ports(before) and not _may_have_ports(spec):
         known = {port.get("nodePort") for port in before.get("ports") or ()}
-        for port in spec.get("ports") or ():
-            if port.get("nodePort") in known:
-                port.pop("nodePort", None)
+        ports = [port for port in spec.get("ports") or () if port.get("nodePort")]
+        if all(port["nodePort"] in known for port in ports):
+            for port in ports:
+                del port["nodePort"]
 
 
 def _wants_ip(spec: Object) -> bool:

@@ -52,6 +52,8 @@ def _check_addresses(spec: Object, errors: ErrorList) -> None:
     if listed[:1] == [HEADLESS]:
         if len(listed) > 1:
             errors.invalid(_ADDRESSES, listed, "'None' must be the first and only value")
+        for at, address in enumerate(listed[1:], 1):
+            errors.all_invalid(f"{_ADDRESSES}[{at}]", address, formats.ip_address(address))
         return
     wrong = {at: formats.ip_address(address) for at, address in enumerate(listed)}
     for at, found in wrong.items():

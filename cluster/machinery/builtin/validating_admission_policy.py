@@ -149,8 +149,9 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
     conditions.validate(status.get("conditions") or [], "status.conditions", errors)
     warnings = (status.get("typeChecking") or {}).get("expressionWarnings") or ()
     for at, warning in enumerate(warnings):
-        for name in ("warning", "fieldRef"):
-            if not (warning.get(name) or "").strip():
+        texts = {"warning": warning.get("warning"), "fieldRef": warning.get("fieldRef", "").strip()}
+        for name, text in texts.items():
+            if not text:
                 errors.required(f"status.typeChecking.expressionWarnings[{at}].{name}")
 
 

@@ -56,8 +56,8 @@ class CustomKind:
     def default(self, obj: Object, *, applied: bool = False) -> None:
         omitempty.drop(obj.get("metadata") or {}, schema.OBJECT_META)
         defaulting.apply(obj, self.structural)
-        if not applied and nulls.contains_null(obj):
-            defaulting.drop_nulls(obj, self.structural)
+        if nulls.contains_null(obj):
+            defaulting.drop_nulls(obj, self.structural, typed=not applied)
 
     def read(self, obj: Object) -> None:
         """Prune and default an object from the store, which an older schema may have accepted."""

@@ -13,6 +13,8 @@ def apply(doc: Any, patch: Any) -> Any:
 
 
 def _merge(doc: Any, patch: Any) -> Any:
+    if isinstance(patch, list) and not isinstance(doc, dict):
+        return [_merge(None, item) for item in patch]  # Upstream also drops nulls in list items.
     if not isinstance(patch, dict):
         return patch
     out = doc if isinstance(doc, dict) else {}

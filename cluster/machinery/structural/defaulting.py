@@ -61,17 +61,21 @@ def _null(value: Any, node: Structural) -> bool:
     return value is None and not node.nullable
 
 
-def drop_nulls(value: Any, node: Structural) -> None:
-    """Remove nulls from fields that are neither nullable nor defaulted, in place."""
+def drop_nulls(value: Any, node: Structural, *, typed: bool = True) -> None:
+    """Remove nulls from fields that are neither nullable nor defaulted, in place.
+
+    Without `typed`, keep the nulls that validation rejects because their field has a type.
+    """
     if isinstance(value, list):
         for item in value if node.items is not None else ():
-            drop_nulls(item, node.items)  # type: ignore[arg-type]
+            drop_nulls(item, node.items, typed=typed)  # type: ignore[arg-type]
     elif isinstance(value, dict):
         for name in list(value):
             child = node.properties.get(name) or node.additional
             if child is None:
                 continue
-            if _null(value[name], child) and not child.has_default:
+            is_typed = child.raw.get("type") or child.raw.get("x-kubernetes-int-or-string")
+            if _null(value[name], child) and not child.has_default and (typed or not is_typed):
                 del value[name]
             else:
-                drop_nulls(value[name], child)
+                drop_nulls(value[name], child, typed=typed)

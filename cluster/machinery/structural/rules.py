@@ -214,8 +214,7 @@ def _list(raw: Raw, path: str, errors: ErrorList) -> None:
     if map_type is not None and map_type not in ("granular", "atomic"):
         errors.not_supported(f"{path}.x-kubernetes-map-type", map_type, ("atomic", "granular"))
     if map_type is not None and raw.get("type") != "object":
-        text = "must be object if x-kubernetes-map-type is specified"
-        errors.invalid(f"{path}.type", raw.get("type") or "", text)
+        _wrong_type(raw, path, "must be object if x-kubernetes-map-type is specified", errors)
     if list_type is None:
         if keys:
             errors.required(at, "must be map if x-kubernetes-list-map-keys is non-empty")
@@ -223,8 +222,7 @@ def _list(raw: Raw, path: str, errors: ErrorList) -> None:
     if list_type not in ("atomic", "set", "map"):
         errors.not_supported(at, list_type, ("atomic", "set", "map"))
     if raw.get("type") != "array":
-        text = "must be array if x-kubernetes-list-type is specified"
-        errors.invalid(f"{path}.type", raw.get("type") or "", text)
+        _wrong_type(raw, path, "must be array if x-kubernetes-list-type is specified", errors)
     if keys and list_type != "map":
         errors.invalid(at, list_type, "must be map if x-kubernetes-list-map-keys is non-empty")
     items = raw.get("items")
@@ -236,6 +234,13 @@ def _list(raw: Raw, path: str, errors: ErrorList) -> None:
         _set_items(items or {}, f"{path}.items", errors)
     elif list_type == "map":
         _map_items(items or {}, tuple(keys), path, errors)
+
+
+def _wrong_type(raw: Raw, path: str, text: str, errors: ErrorList) -> None:
+    if raw.get("type"):
+        errors.invalid(f"{path}.type", raw["type"], text)
+    else:
+        errors.required(f"{path}.type", text)
 
 
 def _set_items(items: Raw, path: str, errors: ErrorList) -> None:

@@ -5,10 +5,9 @@ from __future__ import annotations
 from cluster.machinery.validation import containers
 from cluster.machinery.validation.field import ErrorList, Object
 
-_LISTS = ("ports", "resizePolicy")
 _PARTS = (
-    "restartPolicyRules", "restartPolicy", "livenessProbe", "readinessProbe", "startupProbe",
-    "lifecycle",
+    "ports", "resizePolicy", "restartPolicyRules", "restartPolicy", "livenessProbe",
+    "readinessProbe", "startupProbe", "lifecycle",
 )  # fmt: skip
 _REFUSED = "cannot be set for an Ephemeral Container"
 
@@ -33,8 +32,7 @@ def validate(spec: Object, pod: containers.Around, path: str, errors: ErrorList)
 
 def _refused(container: Object, path: str, errors: ErrorList) -> None:
     """Reject the fields that would let the pod depend on an ephemeral container."""
-    found = [name for name in _LISTS if container.get(name)]
-    found += [name for name in _PARTS if container.get(name) is not None]
+    found = [name for name in _PARTS if container.get(name) is not None]
     if any((container.get("resources") or {}).values()):
         found.append("resources")
     for name in found:

@@ -86,7 +86,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d]", "value": null).*'
+  body: '.*((conditions|secrets|items|ports)(/-|/\d)?"(, "value")?: \[?(\{[^{}]*\}, )*\{(?![^{}]*"(type|name|port)": ("[^"]|\d))|"remove", "path": "[^"]*/\d/(name|type|port)"|(secrets|conditions|ports)/[-\d](/name|/type|/port)?", "value": (null|"")).*'
 - name: empty values
   aspect: managedFields
   ours: (alpha|beta|gamma) (Update|Apply) .*
@@ -110,6 +110,10 @@
   kind: CustomResourceDefinition|APIService
   aspect: outcome|cause
   place: metadata\.generateName (\(201, peer 422\)|FieldValueInvalid \(only peer\))
+- name: generateName
+  kind: ReplicationController
+  aspect: outcome|cause
+  place: metadata\.generateName (\(422, peer 20.\)|FieldValueInvalid \(only ours\))
 - name: defects of upstream
   kind: .*WebhookConfiguration|CustomResourceDefinition
   aspect: cause
@@ -158,7 +162,7 @@
   ours: .*may not specify more than 1 volume type.*
 - name: follow-up causes
   aspect: cause
-  place: status\.(host|pod)IPs InternalError \(only peer\)
+  place: (status\.(host|pod)IPs|spec\.(podCIDRs|clusterIPs)) InternalError \(only peer\)
 - name: follow-up causes
   kind: Widget
   aspect: cause
@@ -242,11 +246,11 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*("finalizers"(, "value")?: \[("[^"]*"), \3\]|status"(, "value")?: ["\dt\[]).*'
+  body: '.*("finalizers"(, "value")?: \[("[^"]*"), \3\]|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
 - name: lists without keys
   kind: Widget|Gadget
   verb: apply
-  peer: '500 \.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'
+  peer: '500 (\.spec\.template)?\.metadata\.(ownerReferences|finalizers): duplicate entries for key .*'
 - name: status of malformed patches
   verb: apply
   aspect: status
@@ -281,7 +285,7 @@
 - name: follow-up causes
   kind: CustomResourceDefinition
   aspect: cause
-  place: \S*openAPIV3Schema\S* \S* \(only ours\)|\S*schema\.openAPIV3Schema FieldValueInvalid \(only peer\)
+  place: \S*openAPIV3Schema\S* \S* \(only (ours|peer)\)
   peer: .*( is not supported|must be true or undefined|items must be a schema object).*
 - name: follow-up causes
   kind: Service
@@ -322,3 +326,40 @@
 - name: ignored values
   kind: CustomResourceDefinition
   peer: .*unknown field "spec\.versions\[\d\]\.subresources\.status\..*
+- name: empty values
+  kind: EndpointSlice|(Cluster)?Role|CSINode|LimitRange
+  verb: apply
+  peer: '409 .*\.(ports|endpoints|rules|drivers|limits)\b.*'
+  stored: '.*"(ports|endpoints|rules|drivers|limits)": null.*'
+- name: status of malformed patches
+  verb: apply
+  aspect: status
+  place: 400, peer 409
+  ours: 400 the name of the object .*
+- name: defects of upstream
+  kind: EndpointSlice
+  aspect: object
+  place: metadata\.generation
+  body: .*deprecatedTopology.*
+- name: defects of upstream
+  kind: CSIStorageCapacity
+  verb: apply
+  peer: 400 the name of the object .* was undeterminable.*
+- name: null fields
+  kind: PersistentVolume(Claim)?
+  aspect: cause
+  place: \.spec\.dataSource(Ref)?\.apiGroup FieldManagerConflict \(only ours\)
+- name: defects of upstream
+  kind: Pod
+  subresource: resize
+  aspect: cause
+  place: spec FieldValueInvalid \(only peer\)
+  peer: .*Pod QOS Class may not change.*
+  ours: '.*spec\.resources\.(requests|limits)\[[^]]*\]: Unsupported value.*'
+- name: defects of upstream
+  kind: Widget|Gadget
+  verb: apply
+  subresource: status
+  aspect: outcome
+  ours: '422 \[?status: Invalid value: null: .*'
+  body: '.*"status": null.*'

@@ -451,3 +451,29 @@ def test_the_root_of_a_schema_with_a_status(api: RunningApi, root: Object, code:
     for version in definition["spec"]["versions"]:
         version["schema"] = {"openAPIV3Schema": root}
     assert api.json("POST", f"{DEFINITIONS}?dryRun=All", definition)[0] == code
+
+
+def test_a_merge_patch_drops_the_nulls_in_the_items_of_a_list(api: RunningApi) -> None:
+    box = Subject(api, "Box").create().patch("merge", {"spec": {"free": [{"a": None}, None]}})
+    assert box.body["spec"] == {"free": [{}, None]}
+
+
+def test_an_applied_null_is_dropped_from_a_field_without_a_type(api: RunningApi) -> None:
+    assert Subject(api, "Box").apply("one", spec={"free": None}).body["spec"] == {}
+
+
+def test_true_in_place_of_one_conflicts_in_free_form_data(api: RunningApi) -> None:
+    revision = Subject(api, "ControllerRevision").create(data={"a": 1}, revision=1)
+    assert revision.apply("one", data={"a": True}).code == 409
+
+
+def test_a_negative_number_of_active_pods_is_invalid(api: RunningApi) -> None:
+    job = Subject(api, "Job").create(spec=JOB).patch("merge", {"status": {"active": -1}}, "/status")
+    assert "status.active FieldValueInvalid" in job.causes
+
+
+def test_a_change_of_type_keeps_all_node_ports_if_one_is_new(api: RunningApi) -> None:
+    ports = [{"name": "a", "port": 1}]
+    service = Subject(api, "Service").create(spec={"type": "NodePort", "ports": ports})
+    ports = [*service.body["spec"]["ports"], {"name": "b", "port": 2, "nodePort": 1}]
+    assert len(service.patch("merge", {"spec": {"type": None, "ports": ports}}).causes) == 2
