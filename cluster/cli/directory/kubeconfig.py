@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import fcntl
 import os
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,8 @@ from cluster.cli.errors import CommandError
 from cluster.machinery import config_files
 from cluster.machinery.codec import yaml_codec
 from cluster.pki import KeyPair
+
+LOCK_TIMEOUT_S = 10.0
 
 
 def context_name(cluster: str) -> str:
@@ -76,12 +78,14 @@ def _encode(data: bytes) -> str:
 
 def merge(path: Path, config: dict[str, Any]) -> None:
     """Add the config's entries to the file and make its context the current one."""
-    with _editing(path) as existing:
+    with _locked(path):
+        existing = _read(path)
         for section in ("clusters", "users", "contexts"):
             replaced = {entry["name"] for entry in config[section]}
             kept = [entry for entry in existing.get(section) or [] if entry["name"] not in replaced]
             existing[section] = kept + config[section]
         existing["current-context"] = config["current-context"]
+        write(path, existing)
 
 
 def remove(path: Path, cluster: str) -> None:
@@ -89,14 +93,17 @@ def remove(path: Path, cluster: str) -> None:
     if not path.exists():
         return
     name = context_name(cluster)
-    with _editing(path) as existing:
+    with _locked(path):
+        existing = _read(path)
         for section in ("clusters", "users", "contexts"):
             entries = existing.get(section) or []
             existing[section] = [entry for entry in entries if entry["name"] != name]
         if existing.get("current-context") == name:
             existing["current-context"] = _another(existing["contexts"])
-    if not any(existing.get(section) for section in ("clusters", "users", "contexts")):
-        path.unlink()
+        if any(existing[section] for section in ("clusters", "users", "contexts")):
+            write(path, existing)
+        else:
+            path.unlink(missing_ok=True)
 
 
 def _another(contexts: list[dict[str, Any]]) -> str:
@@ -127,16 +134,25 @@ def dump(config: dict[str, Any]) -> str:
 
 
 @contextlib.contextmanager
-def _editing(path: Path) -> Iterator[dict[str, Any]]:
-    """Yield the file's content for editing while holding a lock file."""
+def _locked(path: Path) -> Iterator[None]:
+    """Hold kubectl's lock, which is the existence of `FILE.lock`. Raises CommandError."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    lock_path = path.with_name(path.name + ".raykube-lock")
-    with lock_path.open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        config = _read(path)
-        yield config
-        write(path, config)
-    lock_path.unlink(missing_ok=True)
+    lock = path.with_name(path.name + ".lock")
+    deadline_s = time.monotonic() + LOCK_TIMEOUT_S
+    while True:
+        try:
+            lock.touch(mode=0, exist_ok=False)
+            break
+        except FileExistsError:
+            if time.monotonic() >= deadline_s:
+                text = f"failed to lock {path}: {lock} still exists after {LOCK_TIMEOUT_S:.0f} s"
+                hint = "if no other program is changing the kubeconfig, delete the lock file"
+                raise CommandError(text, hint=hint) from None
+            time.sleep(0.02)
+    try:
+        yield
+    finally:
+        lock.unlink(missing_ok=True)
 
 
 def _read(path: Path) -> dict[str, Any]:

@@ -100,6 +100,27 @@ def test_a_kubeconfig_that_was_only_ours_goes_with_the_cluster(tmp_path):
     assert list(path.parent.iterdir()) == []
 
 
+def test_the_kubeconfig_is_not_changed_while_kubectl_holds_its_lock(tmp_path, monkeypatch):
+    path, lock = tmp_path / "config", tmp_path / "config.lock"
+    ours = kubeconfig.build("one", "https://127.16.0.30:6443", b"ca", PAIR)
+    lock.touch()
+    monkeypatch.setattr(kubeconfig, "LOCK_TIMEOUT_S", 0.0)
+    with pytest.raises(CommandError, match=r"config\.lock"):
+        kubeconfig.merge(path, ours)
+    assert list(tmp_path.iterdir()) == [lock]
+
+    def finish_kubectl(_delay_s):
+        path.write_text(yaml.safe_dump({"contexts": [{"name": "other"}]}))
+        lock.unlink()
+
+    monkeypatch.setattr(kubeconfig, "LOCK_TIMEOUT_S", 600.0)
+    monkeypatch.setattr(kubeconfig.time, "sleep", finish_kubectl)
+    kubeconfig.merge(path, ours)
+    contexts = yaml.safe_load(path.read_text())["contexts"]
+    assert [entry["name"] for entry in contexts] == ["other", "raykube-one"]
+    assert not lock.exists()
+
+
 def test_a_kubeconfig_that_cannot_be_read_is_not_overwritten(tmp_path):
     path = tmp_path / "config"
     path.write_text("clusters: [")
