@@ -65,6 +65,32 @@ def _object(resource: str, name: str, labels: dict[str, str], rest: Object) -> O
     return {"kind": found.kind, "apiVersion": found.api_version, "metadata": metadata, **rest}
 
 
+async def unregister(client: Client) -> list[str]:
+    """Delete the objects that no other manager has written to, and return the names of the rest.
+
+    An APIService without a server breaks discovery, and thereby the deletion of namespaces.
+    """
+    kept = []
+    for resource, obj in reversed(objects("", 0, "")):
+        name, namespace = obj["metadata"]["name"], obj["metadata"].get("namespace", "")
+        try:
+            stored = await client.get(resources.find(resource), name, namespace)
+            if _managers(stored) == {NAME}:
+                uid = stored["metadata"]["uid"]
+                await client.delete(resources.find(resource), name, namespace, uid=uid)
+            else:
+                kept.append(f"{obj['kind']} {name}")
+        except ApiError as error:
+            if error.code != 404:
+                raise
+    return kept
+
+
+def _managers(obj: Object) -> set[str]:
+    entries = obj["metadata"].get("managedFields") or ()
+    return {entry["manager"] for entry in entries if not entry.get("subresource")}
+
+
 class Registration:
     """Recreates the objects when they are deleted, but keeps changes that users make to them."""
 

@@ -85,7 +85,22 @@ def _start_again(options: UpOptions) -> None:
     _check_node_options(options, start.requested(options, settings).node_names)
     start.again(options, settings)
     progress = Progress(quiet=options.quiet)
-    _configure(clusters.load(options.name), options, Deadline(options.wait), progress)
+    cluster, deadline = clusters.load(options.name), Deadline(options.wait)
+    _configure(cluster, options, deadline, progress)
+    if "metrics" in options.given and not options.metrics:
+        _unregister_metrics(cluster, deadline, progress)
+
+
+def _unregister_metrics(
+    cluster: compose.ClusterSpec, deadline: Deadline, progress: Progress
+) -> None:
+    from cluster.cli.nodes.simulated_nodes import with_api
+    from cluster.metrics import registration
+
+    if not deadline.wait_s:
+        startup.wait_ready(cluster, deadline, progress)
+    for name in with_api(cluster, registration.unregister):
+        progress.say(f"Kept the {name}, because it was changed by another client.")
 
 
 def _check_node_options(options: UpOptions, nodes: Sequence[str]) -> None:

@@ -13,7 +13,7 @@ from kubelets import kubelet
 
 from cluster.machinery import meta
 from cluster.machinery.quantity import parse
-from cluster.metrics.registration import HOST
+from cluster.metrics.registration import HOST, unregister
 from cluster.metrics.server import MetricsServer
 
 ADDON = """
@@ -260,5 +260,19 @@ def test_replicas_follow_the_metrics_of_an_adapter(control_plane, make, tmp_path
                 AUTOSCALERS, "web", {"spec": {"metrics": [outside]}}, "default"
             )
             await plane.until(replicas(plane, 2))
+
+    control_plane(test)
+
+
+def test_unregistering_deletes_only_the_objects_that_are_ours(control_plane):
+    async def test(plane):
+        async with metrics_server(plane):
+            await available(plane)
+        labels = {"metadata": {"labels": {"team": "a"}}}
+        await plane.client.patch("services", "metrics-server", labels, "kube-system")
+        assert await unregister(plane.client) == ["Service metrics-server"]
+        left = (await plane.client.list(API_SERVICES))["items"]
+        assert "v1beta1.metrics.k8s.io" not in map(meta.name, left)
+        assert await unregister(plane.client) == ["Service metrics-server"]
 
     control_plane(test)
