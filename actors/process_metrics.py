@@ -37,8 +37,8 @@ class Usage:
 
 
 def _resident_bytes() -> int:
-    with open("/proc/self/statm", encoding="utf-8") as file:
-        return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    with open("/proc/self/statm", "rb", buffering=0) as file:
+        return int(file.read(256).split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
 def _process() -> Mapping[str, float]:

@@ -30,6 +30,13 @@ class Publisher:
         elif picture != self._published and self._timer is None:
             self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
 
+    def probed(self, before: dict[str, Any], after: dict[str, Any]) -> None:
+        """Like `changed`, but cheaper if only the counters in one health report have changed."""
+        if _no_numbers(before) != _no_numbers(after):
+            self.changed()
+        elif before != after and self._timer is None:
+            self._timer = self._clock.call_later(_NUMBERS_S, self._publish_now)
+
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()

@@ -85,6 +85,9 @@ NO_RESPONSE = "does not answer"
 """The published detail of an actor whose health probe has timed out."""
 _LATE_S = 0.5
 """After a probe has taken this long, the actor's wait for a CPU is measured."""
+_UNREADY_PERIOD_S = 0.05
+_EARLY_S = 0.01
+"""A timer that fires this early still counts as the probe of its period."""
 _LOOK_S = 5.0
 """How often to check whether a starting actor waits for a CPU."""
 Publish = Callable[[dict[str, Any]], None]
@@ -305,6 +308,7 @@ class Supervisor:
             begun_s = self._clock.now()
             # This call resets the CPU wait counter.
             late = self._clock.call_later(_LATE_S, handle.starved_s)
+            before = charge.health
             try:
                 async with asyncio.timeout(self._policy.probe_timeout_s):
                     charge.health = await handle.health()
@@ -313,7 +317,7 @@ class Supervisor:
                 charge.health = Health(False, str(error) or NO_RESPONSE)
                 answered = False
             late.cancel()
-            self._publisher.changed()
+            self._publisher.probed(vars(before), vars(charge.health))
             took_s = self._clock.now() - begun_s
             starved_s = handle.starved_s() if took_s > _LATE_S and not answered else 0.0
             if charge.health.failed or charge.state.probed(answered, took_s, starved_s):
@@ -324,7 +328,9 @@ class Supervisor:
                 return
             if not (ready := charge.health.ready):
                 self._unready(charge.spec, charge.health.detail)
-            await self._clock.sleep(self._policy.probe_period_s if ready else 0.1)
+            # Probing all actors at the same moment saves wake-ups.
+            period_s = self._policy.probe_period_s if ready else _UNREADY_PERIOD_S
+            await self._clock.sleep(period_s - (self._clock.now() + _EARLY_S) % period_s + _EARLY_S)
 
     async def _discard(self, charge: _Charge) -> None:
         if charge.handle is not None:

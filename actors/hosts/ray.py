@@ -32,6 +32,7 @@ from actors.fencing import Fence, Term, Verdict
 from actors.group import ComponentGroup
 from actors.hosts import priority, ray_cluster, ray_head, ray_process, ray_takeover
 from actors.hosts.cpu_wait import CpuWait
+from actors.hosts.local_probes import ProbeClient, ProbeServer
 from actors.hosts.ray_process import Place
 from actors.injection import Evidence, Injection, inject
 from actors.log_file import log_to_file
@@ -53,6 +54,10 @@ _CHANGES = ("configure", "add", "replace", "remove")
 _FENCED_S = 20.0
 _LOOK_S = 2.0
 """How often to check that the host of a starting actor is still in the Ray cluster."""
+_DISPATCH_DELAY_MAX_S = 1.0
+"""How long a Ray call can wait while the supervisor is connected to the actor's probe socket."""
+_SUPERVISOR_DELAY_S = 0.2
+"""How long a Ray call to the supervisor of a private head can wait. Commands use its socket."""
 _PERHAPS_STARVED = 0.75
 """The share of a remote actor's silence that is assumed to be a wait for a CPU."""
 
@@ -71,6 +76,7 @@ class ActorShell:
         self._starting: asyncio.Task[dict[str, Any]] | None = None
         self._end = asyncio.Event()
         self._usage = Usage()
+        self._probes = ProbeServer(self.health, self._reduce_wakeups)
 
     async def pid(self) -> int:
         return os.getpid()
@@ -88,7 +94,12 @@ class ActorShell:
         priority.raise_own(self._spec.kind)
         log.info("%s starts as process %d", self._spec.name, os.getpid())
         self._group = ComponentGroup(self._spec, system_seams())
-        return await self._group.start()
+        facts = await self._group.start()
+        await self._probes.start()
+        return facts
+
+    def _reduce_wakeups(self) -> None:
+        ray_process.when_idle(partial(self._probes.wait_while_connected, _DISPATCH_DELAY_MAX_S))
 
     async def ended(self) -> None:
         """Block while the actor runs. The supervisor detects a crash by this call's failure."""
@@ -102,6 +113,7 @@ class ActorShell:
     async def stop(self) -> None:
         if self._group:
             await self._group.stop()
+        self._probes.stop()
         self._end.set()
 
 
@@ -114,6 +126,7 @@ class RayActor:
         self.pid = place.pid
         self._waits = CpuWait(self.pid) if place.is_here else None
         self._asked_s = time.monotonic()
+        self._probes = ProbeClient(self.pid) if place.is_here else None
 
     async def start(self) -> Mapping[str, Any]:
         facts: Mapping[str, Any] = await _call(self._handle.start)
@@ -124,11 +137,19 @@ class RayActor:
             await _call(self._handle.ended)
         except ActorError as error:
             return str(error)
+        finally:
+            self._pause_probes()
         return "stopped"
 
     async def health(self) -> Health:
+        if self._probes is not None and (found := await self._probes.health()) is not None:
+            return found
         health: Health = await _call(self._handle.health)
         return health
+
+    def _pause_probes(self) -> None:
+        if self._probes is not None:
+            self._probes.pause()
 
     def starved_s(self) -> float:
         """Return the CPU wait since the last call; an estimate if the actor is remote."""
@@ -139,6 +160,7 @@ class RayActor:
         return (now_s - asked_s) * _PERHAPS_STARVED
 
     async def stop(self) -> None:
+        self._pause_probes()
         try:
             async with asyncio.timeout(25):
                 await _call(self._handle.stop)
@@ -164,6 +186,7 @@ class RayActor:
             ray.kill(self._handle, no_restart=True)
 
     async def inject(self, injection: Injection) -> dict[str, Evidence]:
+        self._pause_probes()
         call = self._handle.__ray_call__
         evidence: dict[str, Evidence] = await _call(call, inject.inject_from_thread, injection)
         return evidence
@@ -290,6 +313,9 @@ class SupervisorShell:
             self._fence.start()
             self._tasks.run("step down", self._step_down(self._fence))
         await self._supervisor.start()
+        if self._plan.term is None:
+            idle = partial(ray_process.when_idle, partial(time.sleep, _SUPERVISOR_DELAY_S))
+            asyncio.get_running_loop().call_later(2.0, idle)  # Do not delay the call of `ready`.
 
     @property
     def _may_act(self) -> bool:

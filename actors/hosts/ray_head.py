@@ -39,6 +39,15 @@ SETTINGS = {
     "RAY_event_stats": "0",
     "RAY_enable_metrics_collection": "0",
     "RAY_task_events_report_interval_ms": "0",
+    # These timers maintain the object store and idle workers, and default to 100 or 200 ms.
+    "RAY_raylet_check_gc_period_milliseconds": "5000",
+    "RAY_local_fs_monitor_interval_ms": "5000",
+    "RAY_object_manager_timer_freq_ms": "1000",
+    "RAY_kill_idle_workers_interval_ms": "1000",
+    "RAY_report_worker_backlog_interval_ms": "10000",
+    # Only Ray's autoscaler and metrics need these, and a private head has neither.
+    "RAY_gcs_pull_resource_loads_period_milliseconds": "60000",
+    "RAY_io_context_event_loop_lag_collection_interval_ms": "-1",
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_ENABLE_AUTO_CONNECT": "0",
     "RAY_DEDUP_LOGS": "0",

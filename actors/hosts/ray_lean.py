@@ -50,11 +50,13 @@ def apply(ray_params: Any, _head: bool) -> None:
 
 
 def lean_command(command: list[str]) -> list[str]:
-    """Replace the agents in a raylet's command line by stubs. Other commands are unchanged."""
+    """Give a raylet stubs as agents, and workers without `site`. Other commands are unchanged."""
     return [_stubbed(argument) for argument in command]
 
 
 def _stubbed(argument: str) -> str:
+    if argument.startswith("--python_worker_command="):
+        return argument.replace(f" {WORKER} ", f" -S {WORKER} ")
     for prefix, ports in AGENT_PORTS.items():
         if argument.startswith(prefix):
             stub = [str(STUB), _option("session-dir", argument), _option("node-id", argument)]

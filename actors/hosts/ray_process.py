@@ -1,4 +1,4 @@
-"""Identifies processes across a Ray cluster, and kills them on their own host."""
+"""Identifies worker processes across a Ray cluster, kills them, and keeps them idle."""
 
 from __future__ import annotations
 
@@ -6,12 +6,17 @@ import contextlib
 import os
 import select
 import signal
+import sys
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import ray
 
 from actors import syscalls
+from actors.hosts import ray_version
+
+_is_finalizing = sys.is_finalizing
 
 
 @dataclass(frozen=True)
@@ -68,3 +73,20 @@ def end_with_raylet() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     threading.Thread(target=wait, name="raylet", daemon=True).start()
+
+
+def when_idle(wait: Callable[[], None]) -> None:
+    """Make a worker's main thread call `wait` whenever it has no Ray call to dispatch.
+
+    That thread checks for signals every 10 ms, which takes 0.4 % of a core and the GIL. Ray has no
+    setting for the interval. Each check begins with `sys.is_finalizing`, so `wait` runs there.
+    """
+    if not ray_version.is_known(ray.__version__):
+        return
+
+    def waited() -> bool:
+        if sys._getframe(1).f_code is ray._private.worker.Worker.main_loop.__code__:
+            wait()
+        return _is_finalizing()
+
+    sys.is_finalizing = waited

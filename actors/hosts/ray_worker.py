@@ -7,16 +7,18 @@ worker.
 
 A head starts its first zygote concurrently (`start_early`), so that the imports are done when the
 raylet needs workers. For later jobs, the first worker starts a zygote.
+
+This program runs for every actor, with `python -S`. It avoids `site`, `json`, `socket` and
+`contextlib`, whose imports would take four times as long as the rest.
 """
 
 from __future__ import annotations
 
-import contextlib
-import json
+import _socket
 import os
-import socket
 import sys
 import time
+from _json import encode_basestring_ascii as quoted
 
 PRELOAD = "RAYKUBE_PRELOAD"
 ROLE = "RAYKUBE_ZYGOTE_SOCKET"
@@ -28,7 +30,10 @@ DONE, REFUSED = b"+", b"-"
 def worker_script() -> str:
     """Return the path of Ray's worker script, without importing Ray."""
     import importlib.util
+    import site
 
+    if sys.flags.no_site:
+        site.main()
     spec = importlib.util.find_spec("ray")
     if spec is None or spec.origin is None:
         raise RuntimeError("ray is not installed")
@@ -56,25 +61,35 @@ def _temp_folder(arguments: list[str]) -> str:
 
 
 def _is_forked(path: str, arguments: list[str]) -> bool:
-    with contextlib.suppress(FileNotFoundError):  # The early zygote may be taken or absent.
+    try:  # noqa: SIM105
         os.rename(os.path.join(os.path.dirname(path), EARLY), path)
+    except FileNotFoundError:  # The early zygote may be taken or absent.
+        pass
     deadline = time.monotonic() + TIMEOUT_S
     started = False
     while (left_s := deadline - time.monotonic()) > 0:
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+        connection = _socket.socket(_socket.AF_UNIX)
+        try:
             connection.settimeout(left_s)
             connection.connect(path)
             return _ask(connection, arguments)
-        if not started:
-            started = True
-            _start_zygote(path)
+        except OSError:
+            if not started:
+                started = True
+                _start_zygote(path)
+        finally:
+            connection.close()
         time.sleep(0.01)
     return False
 
 
-def _ask(connection: socket.socket, arguments: list[str]) -> bool:
-    body = {"arguments": arguments, "environment": dict(os.environ), "folder": os.getcwd()}
-    socket.send_fds(connection, [json.dumps(body).encode() + b"\n"], [0, 1, 2])
+def _ask(connection: _socket.socket, arguments: list[str]) -> bool:
+    """Send the request as one line of JSON, together with the standard streams."""
+    listed, directory = ",".join(map(quoted, arguments)), quoted(os.getcwd())
+    variables = ",".join(f"{quoted(name)}:{quoted(value)}" for name, value in os.environ.items())
+    body = f'{{"arguments":[{listed}],"environment":{{{variables}}},"folder":{directory}}}\n'
+    streams = b"".join(number.to_bytes(4, sys.byteorder) for number in (0, 1, 2))
+    connection.sendmsg([body.encode()], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, streams)])
     answer = connection.recv(1)
     if not answer:
         raise ConnectionError("the zygote did not respond")

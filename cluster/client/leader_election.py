@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from actors.backoff import Backoff
 from actors.seams import Seams
 from actors.tasks import alongside
 from cluster.client.errors import ClientError
@@ -24,6 +25,8 @@ from cluster.machinery.fencing import Fence
 from cluster.machinery.status import ApiError
 
 log = logging.getLogger(__name__)
+
+_FIRST_RETRY_S = 0.1
 
 LEASES = "leases.coordination.k8s.io"
 Lead = Callable[[Term], Coroutine[Any, Any, None]]
@@ -94,10 +97,12 @@ class LeaderElector:
             log.warning("%s: %s lost the lease", self._name, self.identity)
 
     async def _acquire(self) -> None:
+        backoff = Backoff(_FIRST_RETRY_S, self._retry_s)
         while not await self._attempt(self._renew_within_s(self._long_enough_s)):
             factor = 1 + self.jitter * self._seams.randomness.random()
             left_s = self._runs_out_at_s - self._seams.clock.now()
-            delay_s = self._retry_s * factor
+            # Without any Lease, the API server is most likely still starting.
+            delay_s = (backoff.next_s() if self._observed is None else self._retry_s) * factor
             await self._pause(min(delay_s, left_s) if left_s > 0 else delay_s)
 
     async def _lead(self, lead: Lead) -> None:

@@ -21,6 +21,7 @@ def member_actor(builder: ActorSpecBuilder, member: Instance) -> ActorSpec:
         "client_address": store_address(peers, member, CLIENT_PORT),
         "peers": {peer.name: store_address(peers, peer, PEER_PORT) for peer in peers},
         "cluster_token": f"raykube-{builder.cluster.name}",
+        "heartbeat_s": 0.2,  # This halves an idle store's messages. Elections start no later.
         "tls": tls,
     }
     if builder.cluster.etcd:

@@ -169,10 +169,12 @@ def _has_started(cluster: compose.ClusterSpec) -> bool:
 
 def _keys_of(restore: str | None) -> bytes:
     """Return the Secret encryption keys saved next to a backup, if any."""
+    if not restore:
+        return b""
     from cluster.cli.store import store_backup
 
-    path = Path(store_backup.keys_of(restore)) if restore else None
-    return path.read_bytes() if path is not None and path.exists() else b""
+    path = Path(store_backup.keys_of(restore))
+    return path.read_bytes() if path.exists() else b""
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan, ray_address: str) -> None:
