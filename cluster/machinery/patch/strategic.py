@@ -47,10 +47,11 @@ def _merge_map(original: dict[str, Any], patch: dict[str, Any], type_name: str) 
     if directive not in (None, "merge"):
         raise PatchError(f"unknown patch type found: {directive}")
     _retain_keys(original, patch)
-    _delete_from_primitive_lists(original, patch)
+    shortened = _delete_from_primitive_lists(original, patch)
     orders = _take_prefixed(patch, SET_ORDER)
     for name, value in patch.items():
-        _merge_entry(original, name, value, _field(type_name, name), orders.pop(name, None))
+        field, order = _field(type_name, name), orders.pop(name, None)
+        _merge_entry(original, name, value, field, order, name in shortened)
     for name, order in orders.items():
         _reorder(original, name, order, _field(type_name, name))
     return original
@@ -80,10 +81,13 @@ def _retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
         del original[name]
 
 
-def _delete_from_primitive_lists(original: dict[str, Any], patch: dict[str, Any]) -> None:
-    for name, gone in _take_prefixed(patch, DELETE_FROM).items():
+def _delete_from_primitive_lists(original: dict[str, Any], patch: dict[str, Any]) -> set[str]:
+    """Apply the deletions, and return the names of the lists."""
+    deletions = _take_prefixed(patch, DELETE_FROM)
+    for name, gone in deletions.items():
         if isinstance(original.get(name), list):
             original[name] = [item for item in original[name] if item not in gone]
+    return deletions.keys() & original.keys()
 
 
 def _merge_entry(
@@ -92,10 +96,11 @@ def _merge_entry(
     value: Any,
     field: schema.Field,
     order: list[Any] | None,
+    is_emptied: bool,
 ) -> None:
     if value is None:
         original.pop(name, None)
-    elif original.get(name, []) == [] and not order:  # Upstream stores no empty lists.
+    elif original.get(name, []) == [] and not order and not is_emptied:  # Upstream stores no [].
         original[name] = _without_directives(value)
     elif isinstance(value, list) and "merge" in field.patch_strategy.split(","):
         current = original.get(name)

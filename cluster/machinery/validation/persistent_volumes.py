@@ -153,8 +153,10 @@ _INLINE = "in the context of inline volumes"
 
 def validate_inline(spec: Object, path: str, errors: ErrorList) -> None:
     """Validate an inline CSI volume, which cannot have a claim or a class."""
+    if spec.get("local") is not None:
+        errors.required(f"{path}.nodeAffinity", "Local volume requires node affinity")
     for name in ("claimRef", "capacity", "nodeAffinity", "storageClassName"):
-        if spec.get(name):
+        if spec.get(name) or (name in spec and name in ("claimRef", "nodeAffinity")):
             errors.forbidden(f"{path}.{name}", f"may not be specified {_INLINE}")
     if spec.get("csi") is None:
         errors.required(f"{path}.csi", f"has to be specified {_INLINE}")

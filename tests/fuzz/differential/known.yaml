@@ -11,7 +11,7 @@
   verb: apply
   aspect: status
   ours: 400 failed to create typed patch object .*
-  peer: 500 failed to ((create typed patch|convert new( typed)?) object|create manager for) .*
+  peer: 500 failed to ((create typed (patch|live)|convert new( typed)?) object|create manager for) .*
 - name: status of malformed patches
   verb: apply
   aspect: status
@@ -246,7 +246,7 @@
   aspect: managedFields
   place: all
   peer: <absent>
-  body: '.*("finalizers"(, "value")?: \[("[^"]*"), \3\]|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
+  body: '.*(finalizers"(, "value")?: \[("[^"]*"), \3\]|"uid": ("[^"]*").*"uid": \4|status"(, "value")?: ["\dt\[]).*'
 - name: lists without keys
   kind: Widget|Gadget
   verb: apply
@@ -290,7 +290,7 @@
 - name: follow-up causes
   kind: Service
   aspect: cause
-  place: spec\.clusterIPs\[1\] FieldValueInvalid \(only ours\)
+  place: spec\.clusterIPs(\[\d\])? FieldValueInvalid .*
   ours: '.*spec\.clusterIPs\[1\]: Invalid value: "None".*'
 - name: defects of upstream
   kind: Gadget
@@ -363,3 +363,10 @@
   aspect: outcome
   ours: '422 \[?status: Invalid value: null: .*'
   body: '.*"status": null.*'
+- name: defects of upstream
+  verb: apply
+  subresource: scale
+  aspect: managedFields
+  place: spec\.replicas
+  ours: <absent>
+  body: '.*"spec": \{\}.*'

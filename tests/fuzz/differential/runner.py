@@ -87,7 +87,9 @@ class Server:
         """Delete an object without waiting for controllers."""
         query = {"gracePeriodSeconds": "0", "propagationPolicy": "Background"}
         if self.require(Request("delete", path, None, query), 404)["metadata"].get("finalizers"):
-            self.require(Request("merge-patch", path, {"metadata": {"finalizers": None}}), 404)
+            # A write to `/status` can store a `generateName` that upstream then rejects.
+            metadata = {"finalizers": None, "generateName": None}
+            self.require(Request("merge-patch", path, {"metadata": metadata}), 404)
 
     def service_network(self) -> ipaddress.IPv4Network:
         found = self.require(Request("get", "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"))
