@@ -9,6 +9,7 @@ import json
 import re
 import statistics
 import subprocess
+import time
 import urllib.parse
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -25,6 +26,8 @@ from cluster.client import Client, ClientConfig
 
 CONNECTIONS = 64
 QUIET_S = 0.5
+WARM_UP_S = 1
+"""Precedes each throughput measurement. TLS handshakes can take half of the first second."""
 OTHERS = ("controller-manager-0", "controller-manager-1", "scheduler-0", "scheduler-1")
 SCRIPT = Path(__file__).with_name("requests.lua")
 JSON, MERGE = "application/json", "application/merge-patch+json"
@@ -91,11 +94,17 @@ class Side:
         text = body if isinstance(body, str) else json.dumps(body)
         kind = kind or (MERGE if method == "PATCH" else JSON)
         target = path if path.startswith("/") else f"/api/v1/namespaces/{self.namespace}/{path}"
-        used_s = self._cpu_s()
-        load = ["wrk", "-t1", f"-c{connections}", f"-d{seconds:.0f}s", "--timeout=60s"]
-        load += ["-s", str(SCRIPT), self._url, "--", method, target, text, kind, self._token]
-        load += [str(limit), accept]
-        said = subprocess.run(load, check=True, capture_output=True, text=True).stdout
+        warm_up_s = WARM_UP_S if name and connections > 1 else 0
+        duration = f"-d{max(1, round(seconds)) + warm_up_s}s"
+        load = ["wrk", "-t1", f"-c{connections}", duration, "--timeout=60s", "-s", str(SCRIPT)]
+        load += [self._url, "--", method, target, text, kind, self._token]
+        load += [str(limit), accept, str(warm_up_s)]
+        with subprocess.Popen(load, stdout=subprocess.PIPE, text=True) as process:
+            time.sleep(warm_up_s)
+            used_s = self._cpu_s()
+            said = process.communicate()[0]
+        if process.returncode:
+            raise RuntimeError(f"{method} {path}: wrk exited with {process.returncode}: {said}")
         found = json.loads(said.splitlines()[-1])
         answered: int = found["answered"] - found["failed"]
         # A few fail: some pods were never made, see `made`.
@@ -108,8 +117,8 @@ class Side:
         elif connections == 1:
             self.figures[name, "ms"].append(found["p50_us"] / 1e3)
         else:
-            self.figures[name, "per s"].append(answered / found["time_us"] * 1e6)
-            used = (self._cpu_s() - used_s) / answered
+            self.figures[name, "per s"].append(found["timed"] / found["timed_s"])
+            used = (self._cpu_s() - used_s) / max(1, found["timed"])
             self.figures[f"CPU of {name}", "ms each"].append(used * 1e3)
         return answered
 

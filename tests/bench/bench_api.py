@@ -46,8 +46,7 @@ async def run(side: Side, seconds: float) -> None:
     for watchers in WATCHERS:
         await _watch(side, watchers, seconds)
     side.note_memory("memory")
-    # Keep this short, so that no pod is deleted twice.
-    side.load("deletes", seconds / 2, "DELETE", "pods/pod-@", NOW, limit=made)
+    side.load("deletes", seconds, "DELETE", "pods/pod-@", NOW, limit=made)
 
 
 async def _watch(side: Side, watchers: int, seconds: float) -> None:

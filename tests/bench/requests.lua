@@ -1,22 +1,42 @@
--- wrk -s requests.lua URL -- METHOD PATH BODY CONTENT_TYPE TOKEN LIMIT ACCEPT
+-- wrk -s requests.lua URL -- METHOD PATH BODY CONTENT_TYPE TOKEN LIMIT ACCEPT WARM_UP_SECONDS
 -- "@" in PATH and BODY is a number from 1 to LIMIT, "#" in BODY that of the request.
--- A BODY of "<FILE" sends that file unchanged.
+-- A BODY of "<FILE" sends that file unchanged. A DELETE load stops after LIMIT requests.
+local ffi = require("ffi")
+ffi.cdef("typedef struct { long s, ns; } moment; int clock_gettime(int, moment *);")
+local MONOTONIC, moment = 1, ffi.new("moment")
+
+local function now_s()
+  ffi.C.clock_gettime(MONOTONIC, moment)
+  return tonumber(moment.s) + tonumber(moment.ns) / 1e9
+end
+
+function setup(thread)
+  worker = thread
+end
+
 function init(args)
   method, path, body, limit = args[1], args[2], args[3], tonumber(args[6])
   headers = { ["Content-Type"] = args[4], ["Authorization"] = "Bearer " .. args[5], ["Accept"] = args[7] }
   binary = body:sub(1, 1) == "<" and io.open(body:sub(2), "rb"):read("*a")
   sent = -1 -- wrk discards the result of its first call of request().
+  warm_s, timed = now_s() + tonumber(args[8]), 0
 end
 
 function request()
   local number = tostring(sent % limit + 1)
   sent = sent + 1
+  if now_s() >= warm_s then timed = timed + 1 end -- Each response is followed by one request.
+  if method == "DELETE" and sent == limit then
+    stopped_s = now_s()
+    wrk.thread:stop()
+  end
   return wrk.format(method, (path:gsub("@", number)), headers, binary or (body:gsub("@", number):gsub("#", sent)))
 end
 
 function done(summary, latency, requests)
   local errors = summary.errors
   local failed = errors.connect + errors.read + errors.write + errors.timeout + errors.status
-  io.write(string.format('{"answered": %d, "time_us": %d, "failed": %d, "p50_us": %d, "p99_us": %d}\n',
-    summary.requests, summary.duration, failed, latency:percentile(50), latency:percentile(99)))
+  local timed_s = (worker:get("stopped_s") or now_s()) - worker:get("warm_s")
+  io.write(string.format('{"answered": %d, "timed": %d, "timed_s": %f, "failed": %d, "p50_us": %d, "p99_us": %d}\n',
+    summary.requests, worker:get("timed"), timed_s, failed, latency:percentile(50), latency:percentile(99)))
 end
