@@ -33,7 +33,7 @@ sample has a `node` label.
 """
 KUBELET_PORT = 10250
 AT_ONCE = 32
-TIMEOUT_S = 10.0
+TIMEOUT_S, TIMEOUT_PER_NODE_S = 10.0, 0.01
 FIRST_S = 2.0
 """Delay before the second scrape. It is short because a rate needs two samples."""
 BACKOFF_MAX_S = 300.0
@@ -149,7 +149,7 @@ class Scraper:
             return
         async with self._slots:
             try:
-                text = await self._get(place)
+                text = await self._get(place, TIMEOUT_S + TIMEOUT_PER_NODE_S * len(names))
             except (ClientError, OSError, ssl.SSLError, _NoMetricsError) as error:
                 failures = pause.failures + 1
                 wait_s = exponential_s(failures + 1, self._resolution_s, BACKOFF_MAX_S)
@@ -164,11 +164,11 @@ class Scraper:
             if (own := found.get(name) or found.get("")) is not None:
                 self._samples.put(name, own)
 
-    async def _get(self, place: _Place) -> str:
+    async def _get(self, place: _Place, timeout_s: float) -> str:
         url = f"https://{place.host}:{place.port}"
         transport = Transport((url,), self._seams, self._tls)
         try:
-            answer = await transport.request(Request("GET", place.path, {}), TIMEOUT_S)
+            answer = await transport.request(Request("GET", place.path, {}), timeout_s)
         finally:
             await transport.close()
         if answer.status != 200 or len(answer.body) > MAX_BYTES:

@@ -33,7 +33,7 @@ class End:
     exit_code: int
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Life:
     """The state of a simulated pod. `began_s` is when the node accepted it.
 

@@ -18,7 +18,7 @@ LEAST_CORES, LEAST_BYTES = 0.002, 2.0 * (1 << 20)
 """The requests assumed for containers without any."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Meter:
     """A container's cumulative CPU seconds at a given age."""
 
@@ -26,7 +26,7 @@ class Meter:
     cpu_s: float = 0.0
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Used:
     """One container's usage. `new_cpu_s` is the CPU time since the last measurement."""
 

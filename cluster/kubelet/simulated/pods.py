@@ -31,7 +31,7 @@ CONCURRENT = 24
 LIMIT = 1_000_000
 
 
-@dataclass
+@dataclass(slots=True)
 class Record:
     """One pod's state.
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 
 from actors.seams import Seams
@@ -15,6 +16,7 @@ from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE
 from cluster.kubelet.simulated.pods import Pods
 from cluster.kubelet.stats.pages import Page
 
+NODES_PER_TURN = 20
 _BEFORE, _AFTER = USAGE_OF_ONE.split("{node}")
 
 
@@ -28,16 +30,21 @@ class SimulatedServer(KubeletServer):
 
     def page(self, path: str) -> Page | None:
         if path == USAGE_OF_ALL:
-            return self._usage_page(self._nodes(), names_nodes=True)
+            return partial(self._usage_page, [*self._nodes()], names_nodes=True)
         name = path.removeprefix(_BEFORE).removesuffix(_AFTER)
         if path == USAGE_OF_ONE.format(node=name) and name in self._nodes():
-            return self._usage_page([name], names_nodes=False)
+            return partial(self._usage_page, [name], names_nodes=False)
         return super().page(path)
 
-    def _usage_page(self, names: Iterable[str], *, names_nodes: bool) -> Page:
+    async def _usage_page(self, names: Sequence[str], *, names_nodes: bool) -> tuple[bytes, str]:
         now_s = int(self._clock.wall() * 1000) / 1000  # The page has millisecond precision.
-        found = [used for name in names if (used := self._usage(name, now_s)) is not None]
-        return partial(metering.page, found, now_s, names_nodes=names_nodes)
+        found = []
+        for count, name in enumerate(names, 1):
+            if (used := self._usage(name, now_s)) is not None:
+                found.append(used)
+            if count % NODES_PER_TURN == 0:  # Pods and leases must not wait for a large page.
+                await asyncio.sleep(0)
+        return await metering.page(found, now_s, names_nodes=names_nodes)
 
     def _printed(
         self, latest: Callable[[], Container], options: logs.LogOptions
