@@ -98,12 +98,12 @@ class Person:
         self._machines = machines
         self.folder = f"{machines.disk}/home/default"
         own = {"RAYKUBE_HOME": f"{machines.disk}/home", "KUBECONFIG": f"{machines.disk}/config"}
-        self._environment = machines.environment | own
+        self.environment = machines.environment | own
 
     def start(self, *command: str) -> subprocess.Popen[str]:
         inside, pipe = [*self._machines.inside(1), *command], subprocess.PIPE
         return subprocess.Popen(
-            inside, env=self._environment, stdin=pipe, stdout=pipe, stderr=pipe, text=True
+            inside, env=self.environment, stdin=pipe, stdout=pipe, stderr=pipe, text=True
         )
 
     def run(self, *command: str, given: str = "") -> str:

@@ -92,13 +92,16 @@ class Whole(Reached):
     def __init__(self, home: str) -> None:
         super().__init__(f"{home}/kubeconfig")
         own = {"RAYKUBE_HOME": home, "RAYKUBE_NAME": "bench", "RAYKUBE_HOST_FILES": "always"}
-        self._environment = {**os.environ, **own}
+        self.environment = {**os.environ, **own}
         self.folder = f"{home}/bench"
 
+    def command(self, *arguments: str) -> list[str]:
+        return [sys.executable, "-c", "from cluster.cli.main import main; main()", *arguments]
+
     def raykube(self, *arguments: str) -> str:
-        command = [sys.executable, "-c", "from cluster.cli.main import main; main()", *arguments]
+        command = self.command(*arguments)
         done = subprocess.run(
-            command, capture_output=True, text=True, env=self._environment, check=False
+            command, capture_output=True, text=True, env=self.environment, check=False
         )
         if done.returncode:
             raise RuntimeError(done.stderr or done.stdout)
