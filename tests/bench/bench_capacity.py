@@ -27,7 +27,8 @@ STARTED = re.compile(r"(\d+) pods started")
 
 def _each(totals: Mapping[str, float], count: float) -> dict[str, float]:
     """Divide seconds or megabytes by `count`, and return milliseconds or kilobytes."""
-    return {kind: round(total / count * 1e3, 3) for kind, total in totals.items()}
+    own = {kind: total for kind, total in totals.items() if kind != MACHINE}
+    return {kind: round(total / count * 1e3, 3) for kind, total in own.items()}
 
 
 def _grown(before: Mapping[str, float], after: Mapping[str, float]) -> dict[str, float]:
@@ -43,7 +44,7 @@ async def leases(cluster: Whole, nodes: int) -> None:
     updates = spent.requests["PUT", "leases"]
     costs = _each(spent.cpu_s, updates)
     rate = round(updates / LEASES_S)
-    tell("CPU per lease update", "ms", costs.pop(MACHINE), None, per_s=rate, ms_of=costs)
+    tell("CPU per lease update", "ms", sum(costs.values()), None, per_s=rate, ms_of=costs)
     sizes = _each(_grown(empty, cluster.memory_mb()), nodes)
     tell("memory per node", "kB", sum(sizes.values()), None, nodes=nodes, kb_of=sizes)
     await cluster.client.close()
@@ -80,7 +81,7 @@ async def pods(cluster: Whole, nodes: int, count: int, duration_s: int, unused_m
     (first, began_s, before, empty), (last, ended_s, after, full) = marks
     costs = _each(after.since(before).cpu_s, last - first)
     rate = round((last - first) / (ended_s - began_s))
-    tell("CPU per pod", "ms", costs.pop(MACHINE), None, pods=count, per_s=rate, ms_of=costs)
+    tell("CPU per pod", "ms", sum(costs.values()), None, pods=count, per_s=rate, ms_of=costs)
     sizes = _each(_grown(empty, full), last - first)
     tell("memory per pod", "kB", sum(sizes.values()), None, kb_of=sizes, used_mb=peak_mb)
 
