@@ -98,7 +98,7 @@ ALWAYS = ("/livez", "/readyz", "/healthz", "/metrics", "/version")
 """The paths that are served before the caches have synced."""
 
 
-class Question(Protocol):
+class VirtualResource(Protocol):
     """A virtual resource, such as a review, whose response is computed and never stored."""
 
     def has(self, target: Target) -> bool: ...
@@ -118,7 +118,7 @@ class App:
         context: Context,
         security: Security,
         pages: Sequence[Page],
-        questions: Sequence[Question],
+        questions: Sequence[VirtualResource],
         aggregation: Aggregation,
         tracer: Tracer,
     ) -> None:

@@ -23,7 +23,7 @@ CEL_GROUPS = (
 )  # fmt: skip
 
 
-class Unfit(Exception):
+class SchemaMismatch(Exception):
     """An object does not match its kind's schema. The message is that of Go's decoder."""
 
 
@@ -64,7 +64,7 @@ def read(request: Request, api_version: str, kind: str, form: Kind | None = None
     require_kind(obj, api_version, kind)
     try:
         deduplicate_owners(request, conform(request, obj, doubles, form))
-    except Unfit as error:
+    except SchemaMismatch as error:
         version = meta.group_version(api_version)[1]
         text = f'{kind} in version "{version}" cannot be handled as a {kind}: {error}'
         raise status.bad_request(text) from error
@@ -115,7 +115,7 @@ def conform(
     *,
     applied: bool = False,
 ) -> Object:
-    """Check and prune an object as `checked` does, and fill in defaults. Raises Unfit.
+    """Check and prune an object as `checked` does, and fill in defaults. Raises SchemaMismatch.
 
     If `parts` is given, only these top-level fields can differ from the stored object.
     """
@@ -180,7 +180,7 @@ def _without_managers(obj: Object) -> Any:
 
 
 def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None = None) -> Kind:
-    """Check types, report and drop unknown fields, and return the kind. Raises Unfit."""
+    """Check types, report and drop unknown fields, and return the kind. Raises SchemaMismatch."""
     form = typed(obj, form)
     unknown = form.unknown_fields(obj)
     report(request, [*unknown, *doubles])
@@ -189,14 +189,14 @@ def checked(request: Request, obj: Object, doubles: list[str], form: Kind | None
 
 
 def typed(obj: Object, form: Kind | None = None) -> Kind:
-    """Check an object's value types and return its kind. Raises Unfit."""
+    """Check an object's value types and return its kind. Raises SchemaMismatch."""
     api_version, kind = obj["apiVersion"], obj["kind"]
     form = form or kinds.built_in(api_version, kind)
     if form is None:
         raise status.bad_request(f'no kind "{kind}" is registered for version "{api_version}"')
     wrong = form.check_types(obj)
     if wrong:
-        raise Unfit(wrong[0])
+        raise SchemaMismatch(wrong[0])
     return form
 
 
@@ -206,7 +206,7 @@ def report(request: Request, findings: list[str]) -> None:
         return
     mode = field_validation(request)
     if mode == STRICT:
-        raise Unfit(f"strict decoding error: {', '.join(findings)}")
+        raise SchemaMismatch(f"strict decoding error: {', '.join(findings)}")
     if mode == WARN:
         request.warnings.extend(findings[:MAX_WARNINGS])
 

@@ -6,7 +6,7 @@ import logging
 from typing import Any
 
 from cluster.apiserver import encodings
-from cluster.apiserver.bodies import Unfit
+from cluster.apiserver.bodies import SchemaMismatch
 from cluster.http.messages import Request, Response
 from cluster.machinery import errors as machinery
 from cluster.machinery import status
@@ -27,7 +27,7 @@ def to_api_error(error: Exception) -> ApiError:
         return status.failure(422, "Invalid", f"{REJECTED}: {error}")
     if isinstance(error, machinery.TooLarge):
         return status.request_entity_too_large(str(error))
-    if isinstance(error, machinery.MachineryError | Unfit):
+    if isinstance(error, machinery.MachineryError | SchemaMismatch):
         return status.bad_request(str(error))
     if isinstance(error, store.StoreError):
         return _store_error(error)

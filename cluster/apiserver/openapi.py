@@ -16,7 +16,7 @@ from cluster.http.messages import Request, Response
 from cluster.machinery import openapi, status
 from cluster.machinery.codec import json_codec
 from cluster.machinery.resources import Resource
-from cluster.storage.offload import Deferred
+from cluster.storage.offload import LazyValue
 
 V2_PATH = "/openapi/v2"
 V3_PATH = "/openapi/v3"
@@ -26,7 +26,7 @@ V2_JSON = "application/com.github.proto-openapi.spec.v2@v1.0+json"
 CACHE_FOREVER = "public, immutable, max-age=31536000"
 V3_FORM, V2_JSON_FORM, V2_PROTOBUF_FORM = "v3/", "v2", "v2pb"
 BARE_V3_FORM = "v3-bare/"
-Document = Deferred[tuple[bytes, str]]
+Document = LazyValue[tuple[bytes, str]]
 """A body and its hash. A worker thread builds both from a snapshot of the catalogue."""
 
 
@@ -125,7 +125,7 @@ class OpenApi:
                 own = openapi.v2_document(served, self._release, custom, self._descriptions.of)
                 return encode(openapi.merged(own, others))
 
-            self._made[name] = Deferred(partial(_tagged, make))
+            self._made[name] = LazyValue(partial(_tagged, make))
         return self._made[name]
 
     async def _index(self) -> tuple[bytes, str]:
@@ -145,7 +145,9 @@ class OpenApi:
         if form + root not in self._made:
             custom = self._schemas(self._members(root, self._roots, self._served))
             build = partial(openapi.v3_document, self._roots[root], self._release, custom, describe)
-            self._made[form + root] = Deferred(partial(_tagged, lambda: json_codec.encode(build())))
+            self._made[form + root] = LazyValue(
+                partial(_tagged, lambda: json_codec.encode(build()))
+            )
         return self._made[form + root]
 
     def _reply(self, request: Request, body: bytes, tag: str, content_type: str) -> Response:

@@ -17,7 +17,7 @@ from cluster.apiserver.audit.recorder import Auditor
 from cluster.apiserver.authn.bearer import BearerAuthenticator, TokenChain
 from cluster.apiserver.authn.bootstrap_tokens import BootstrapTokens
 from cluster.apiserver.authn.chain import AuthenticatorChain
-from cluster.apiserver.authn.configuration import Configured
+from cluster.apiserver.authn.configuration import AuthenticationState
 from cluster.apiserver.authn.impersonation import Impersonation
 from cluster.apiserver.authn.request_header import FrontProxyAuthenticator
 from cluster.apiserver.authn.service_accounts import Issuer, ServiceAccountTokens
@@ -68,7 +68,7 @@ class Security:
     node_restriction: NodeRestriction
     auditor: Auditor | None
     fairness: Fairness
-    issuers: Configured
+    issuers: AuthenticationState
     files: Sequence[FollowedFile]
     legacy_tokens: LegacyTokenUse
 
@@ -79,7 +79,7 @@ def compose(
     """Build the components. Raises OSError or ValueError for invalid settings."""
     lookup = Lookup(served)
     issuer = _issuer(seams, settings.service_account or {})
-    configured = Configured(seams, settings, issuer.url)
+    configured = AuthenticationState(seams, settings, issuer.url)
     uses = LegacyTokenUse(seams, served)
     tokens = TokenChain(_tokens(seams, settings, issuer, lookup, configured, uses))
     caches = [served[f"{rbac.GROUP}/v1/{plural}"].registry.cache for plural in rbac.KINDS]
@@ -140,13 +140,13 @@ def _authorizers(
         chain.replace([*FIRST, *authorizers])
 
     replace(found.authorizers)
-    following = authorization.Following(path, seams, own, found, replace)
+    following = authorization.AuthorizerReloader(path, seams, own, found, replace)
     interval_s = settings.config_reload_s
     return [FollowedFile(path, seams.clock, following.use, interval_s, "authorization")]
 
 
 def _followed(
-    seams: Seams, settings: ApiServerSettings, configured: Configured
+    seams: Seams, settings: ApiServerSettings, configured: AuthenticationState
 ) -> list[FollowedFile]:
     if not configured.path:
         return []
@@ -196,7 +196,7 @@ def _tokens(
     settings: ApiServerSettings,
     issuer: Issuer,
     lookup: Lookup,
-    configured: Configured,
+    configured: AuthenticationState,
     uses: LegacyTokenUse,
 ) -> list[TokenAuthenticator]:
     found: list[TokenAuthenticator] = []

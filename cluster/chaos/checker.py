@@ -12,19 +12,21 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
-from cluster.chaos.history import WRITES, Call, Seen, Watched, Write
+from cluster.chaos.history import WRITES, Call, WatchEvent, WatchRecord, Write
 
 
-def check(calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[Watched]) -> list[str]:
+def check(
+    calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[WatchRecord]
+) -> list[str]:
     """Describe every violation. `writes` is the complete history, ordered by revision."""
     return [*_failures(calls), *wrong_answers(calls, writes, watched)]
 
 
 def wrong_answers(
-    calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[Watched]
+    calls: Sequence[Call], writes: Sequence[Write], watched: Sequence[WatchRecord]
 ) -> list[str]:
     """Like `check`, but allow failed requests, since no server may have been available."""
-    truth, bounds = Truth(writes), Bounds(calls)
+    truth, bounds = StoreHistory(writes), Bounds(calls)
     found = list(_attributed(calls, writes))
     for call in calls:
         if call.outcome == "ok":
@@ -36,7 +38,7 @@ def wrong_answers(
     return found
 
 
-class Truth:
+class StoreHistory:
     """The state of the store at each revision."""
 
     def __init__(self, writes: Sequence[Write]) -> None:
@@ -70,16 +72,16 @@ class Truth:
         found = {name: self.at(name, revision) for name in self._changes}
         return {n: w.revision for n, w in found.items() if w is not None and w.value is not None}
 
-    def events(self, start: int, end: int) -> Iterator[Seen]:
+    def events(self, start: int, end: int) -> Iterator[WatchEvent]:
         """Yield the watch events after `start`, up to and including `end`."""
         low, high = bisect_right(self._revisions, start), bisect_right(self._revisions, end)
         for write in self.writes[low:high]:
             before = self.at(write.name, write.revision - 1)
             known = before is not None and before.value is not None
             if write.value is not None:
-                yield Seen("MODIFIED" if known else "ADDED", *_shown(write, write.value))
+                yield WatchEvent("MODIFIED" if known else "ADDED", *_shown(write, write.value))
             elif before is not None and before.value is not None:
-                yield Seen("DELETED", *_shown(write, before.value))
+                yield WatchEvent("DELETED", *_shown(write, before.value))
 
 
 def _shown(write: Write, value: str) -> tuple[str, int, str]:
@@ -139,7 +141,7 @@ def _attributed(calls: Sequence[Call], writes: Sequence[Write]) -> Iterator[str]
         seen.add(write.value)
 
 
-def _answered(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
+def _answered(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
     low, high = bounds.floor(call.invoked_s), bounds.ceiling(call.returned_s)
     if call.verb in ("list", "revision"):
         yield from _of_its_time(call, low, high, bounds)
@@ -160,13 +162,13 @@ def _answered(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
         yield from _in_place(call, truth)
 
 
-def _is_there(call: Call, truth: Truth) -> Iterator[str]:
+def _is_there(call: Call, truth: StoreHistory) -> Iterator[str]:
     write = truth.at(call.name, call.revision)
     if write is None or write.revision != call.revision or write.value != call.value:
         yield f"{call} told {call.value} at {call.revision}, the store has {write or 'nothing'}"
 
 
-def _in_place(call: Call, truth: Truth) -> Iterator[str]:
+def _in_place(call: Call, truth: StoreHistory) -> Iterator[str]:
     """Check that a write was applied to the state that it required."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
@@ -184,14 +186,14 @@ def _of_its_time(call: Call, low: int, high: float, bounds: Bounds) -> Iterator[
         yield f"{call} is of {call.revision}, which was not there before {high}"
 
 
-def _listed(call: Call, truth: Truth) -> Iterator[str]:
+def _listed(call: Call, truth: StoreHistory) -> Iterator[str]:
     state = truth.state(call.revision)
     if call.found != state:
         wrong = sorted(set(call.found.items()) ^ set(state.items()))
         yield f"{call} at {call.revision} is no state of the store: {wrong[:4]}"
 
 
-def _refused(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
+def _refused(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
     low, high = bounds.floor(call.invoked_s), bounds.ceiling(call.returned_s)
     states = truth.within(call.name, low, high)
     if call.detail == "NotFound" and all(states):
@@ -202,7 +204,7 @@ def _refused(call: Call, truth: Truth, bounds: Bounds) -> Iterator[str]:
         yield f"{call} met a conflict, but nothing has changed since {call.basis}"
 
 
-def _followed(watched: Watched, truth: Truth) -> Iterator[str]:
+def _followed(watched: WatchRecord, truth: StoreHistory) -> Iterator[str]:
     """Check that a watch has no missing, repeated, reordered or spurious events."""
     yield from watched.restarts
     last = watched.start

@@ -13,11 +13,11 @@ from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks
 from cluster.chaos import experiment
 from cluster.chaos.components import RunningComponents
-from cluster.chaos.followed import Followed
+from cluster.chaos.followed import StoreWatch
 from cluster.chaos.history import Call, Write
 from cluster.chaos.load import NAMES, Load
 from cluster.chaos.members import Members
-from cluster.chaos.verdict import Observed
+from cluster.chaos.verdict import Observations
 from cluster.client import Client, ClientConfig
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
@@ -32,7 +32,7 @@ class WriteHistory:
 
     def __init__(self, client: StoreClient, namespace: str) -> None:
         self._prefix = f"/registry/configmaps/{namespace}/".encode()
-        self._followed = Followed(client, self._prefix, self._note)
+        self._followed = StoreWatch(client, self._prefix, self._note)
         self._writes: list[Write] = []
 
     async def start(self) -> None:
@@ -109,10 +109,10 @@ class ControlPlaneLoad:
             while watched.reached < goal:  # noqa: ASYNC110 - the load has no event for it
                 await asyncio.sleep(POLL_S)
 
-    def report_calls(self, seen: Observed) -> None:
+    def report_calls(self, seen: Observations) -> None:
         seen.calls, seen.watched = [*self._load.calls, *self._members.calls], self._load.watched
 
-    async def report_store(self, seen: Observed) -> None:
+    async def report_store(self, seen: Observations) -> None:
         """Raises StoreError."""
         seen.writes = await self._writes.complete()
         seen.differences = await self._members.differences()

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Collection
 from typing import Any
 
-from cluster.chaos.followed import Followed
+from cluster.chaos.followed import StoreWatch
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
 
@@ -24,7 +24,7 @@ class EventLog:
     def __init__(
         self, store: StoreClient, namespaces: Collection[str], own: str, now: Callable[[], float]
     ) -> None:
-        self._followed = Followed(store, PREFIX, self._record)
+        self._followed = StoreWatch(store, PREFIX, self._record)
         self._namespaces, self._own, self._now = namespaces, own, now
         self.rows: list[dict[str, Any]] = []
         self.omitted = 0

@@ -12,7 +12,7 @@ from raftstore.types import WatchBatch
 ASK_S = 0.1
 
 
-class Followed:
+class StoreWatch:
     """A store watch that calls `note` with every batch of events, in order."""
 
     def __init__(

@@ -20,7 +20,7 @@ class Write(NamedTuple):
         return f"{self.value or 'the deletion'} of {self.name} at revision {self.revision}"
 
 
-class Seen(NamedTuple):
+class WatchEvent(NamedTuple):
     """One watch event."""
 
     type: str
@@ -66,11 +66,11 @@ class Call:
 
 
 @dataclass
-class Watched:
+class WatchRecord:
     """The events that one client saw after revision `start`, across all its watch streams."""
 
     start: int
-    seen: list[Seen] = field(default_factory=list)
+    seen: list[WatchEvent] = field(default_factory=list)
     marked: int = 0
     """The revision of the last bookmark."""
     streams: int = 0

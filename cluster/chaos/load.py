@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import cast
 
 from actors.seams.randomness import Randomness
-from cluster.chaos.history import WRITES, Call, Seen, Watched
+from cluster.chaos.history import WRITES, Call, WatchEvent, WatchRecord
 from cluster.chaos.noting import noted
 from cluster.client import Client
 from cluster.client.errors import ClientError
@@ -62,7 +62,7 @@ class Load:
         """
         self._think_s, self._writes_per_s, self._acknowledged = think_s, writes_per_s, 0
         self.calls: list[Call] = []
-        self.watched: list[Watched] = []
+        self.watched: list[WatchRecord] = []
         self._randomness, self._new_client = randomness, new_client
         self._number, self._namespace = 0, namespace
 
@@ -161,18 +161,18 @@ class Load:
                 await client.close()
             await asyncio.sleep(self._randomness.uniform(0, AWAY_S))
 
-    async def _begin(self) -> Watched:
+    async def _begin(self) -> WatchRecord:
         while True:
             client = self._new_client()
             try:
                 page = await client.list(RESOURCE, self._namespace)
-                return Watched(int(page["metadata"]["resourceVersion"]))
+                return WatchRecord(int(page["metadata"]["resourceVersion"]))
             except (ApiError, ClientError):
                 await asyncio.sleep(QUIET_S)  # A fault interrupted the list.
             finally:
                 await client.close()
 
-    async def _follow(self, client: Client, watched: Watched) -> None:
+    async def _follow(self, client: Client, watched: WatchRecord) -> None:
         watched.streams += 1
         stream = client.watch(
             RESOURCE,
@@ -203,9 +203,11 @@ def _fill(call: Call, answer: Object) -> None:
         call.value = answer["data"]["value"]
 
 
-def _see(watched: Watched, kind: str, obj: Object) -> None:
+def _see(watched: WatchRecord, kind: str, obj: Object) -> None:
     revision = int(obj["metadata"]["resourceVersion"])
     if kind == "BOOKMARK":
         watched.marked = revision
     elif obj["metadata"]["name"] in NAMES:
-        watched.seen.append(Seen(kind, obj["metadata"]["name"], revision, obj["data"]["value"]))
+        watched.seen.append(
+            WatchEvent(kind, obj["metadata"]["name"], revision, obj["data"]["value"])
+        )

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cluster.chaos.history import Call
 from cluster.chaos.runs import Run
-from cluster.chaos.verdict import Observed, Row, timeline
+from cluster.chaos.verdict import Observations, Row, timeline
 
 FILE, REQUEST = "progress.json", "progress-requested"
 PERIOD_S, REQUEST_S = 0.4, 5.0
@@ -59,7 +59,7 @@ class LoadTimeline:
         since_s = begun_s + len(self._rows)
         if seconds := int(now_s - since_s):
             recent = [call for call in calls if since_s <= call.returned_s < since_s + seconds]
-            self._rows += timeline(Observed(since_s, now_s, recent))[:seconds]
+            self._rows += timeline(Observations(since_s, now_s, recent))[:seconds]
         return self._rows
 
 

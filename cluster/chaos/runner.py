@@ -23,7 +23,7 @@ from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, moments
 from cluster.chaos.recovery import Recovery
 from cluster.chaos.runs import Run
-from cluster.chaos.verdict import Observed, Row
+from cluster.chaos.verdict import Observations, Row
 from cluster.chaos.workloads import WorkloadChecks
 from cluster.client import Client, ClientConfig, ClientError
 from cluster.compose import store_access
@@ -64,7 +64,7 @@ class Runner:
         self._members = store_access.client_addresses(folder)
         self._store = StoreClient([*self._members.values()], store_access.certificates(folder))
         self._tasks, self._faults, self._recovery = Tasks(), Tasks(), Recovery()
-        self._seen = Observed(time.monotonic())
+        self._seen = Observations(time.monotonic())
         self._load: ControlPlaneLoad | None = None
         self._pods: pods.Pods | None = None
         self._events: EventLog | None = None

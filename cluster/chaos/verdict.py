@@ -10,7 +10,7 @@ from typing import Any
 from cluster.chaos import evidence
 from cluster.chaos.checker import wrong_answers
 from cluster.chaos.experiment import Experiment
-from cluster.chaos.history import WRITES, Call, Watched, Write
+from cluster.chaos.history import WRITES, Call, WatchRecord, Write
 from cluster.chaos.pod_lives import PodLives
 
 PASSED, FAILED, UNDECIDED = "Passed", "Failed", "Undecided"
@@ -25,13 +25,13 @@ Row = dict[str, Any]
 
 
 @dataclass
-class Observed:
+class Observations:
     """The observations of a run. Times are seconds of the monotonic clock."""
 
     begun_s: float
     ended_s: float = 0.0
     calls: Sequence[Call] = ()
-    watched: Sequence[Watched] = ()
+    watched: Sequence[WatchRecord] = ()
     writes: Sequence[Write] | None = None
     """The store's history of the load's objects. None if it could not be read."""
     workloads: Sequence[str] | None = None
@@ -65,7 +65,7 @@ class Observed:
             yield f"the run's task {kind!r} failed; the traceback is on standard error"
 
 
-def judge(experiment: Experiment, seen: Observed) -> Row:
+def judge(experiment: Experiment, seen: Observations) -> Row:
     """Return the result: the verdict with its reasons, measurements, and the data for a report."""
     calls = [call.since(seen.begun_s) for call in seen.calls]
     wrong = wrong_answers(calls, seen.writes, seen.watched) if seen.writes is not None else []
@@ -103,7 +103,7 @@ def unjudged(reason: str) -> Row:
     empty: Row = {
         name: [] for name in ("warnings", "objectives", "faults", "leaders", "checks", "timeline")
     }
-    figures = dict.fromkeys(_figures(Observed(0.0)))
+    figures = dict.fromkeys(_figures(Observations(0.0)))
     return (
         decide([], [reason]) | empty | {"hasLoad": False, "wrongAnswers": None, "figures": figures}
     )
@@ -118,7 +118,7 @@ def worst(verdicts: Iterable[str]) -> str:
     return max(verdicts, key=(PASSED, UNDECIDED, FAILED).index)
 
 
-def _broken_checks(seen: Observed) -> Iterable[str]:
+def _broken_checks(seen: Observations) -> Iterable[str]:
     for check in seen.checks:
         name, problem = check["name"], check["lastProblem"] or "no result"
         if check["exceeded"]:
@@ -128,7 +128,7 @@ def _broken_checks(seen: Observed) -> Iterable[str]:
             yield f"check {name} does not hold at the end: {problem}"
 
 
-def _broken(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[str]:
+def _broken(experiment: Experiment, seen: Observations, figures: Row) -> Iterable[str]:
     if figures["lostWrites"]:
         first = _lost(seen)[0].since(seen.begun_s)
         yield f"{figures['lostWrites']} acknowledged writes are lost, first {first}"
@@ -148,7 +148,9 @@ def objective(name: str, measured: float | None, limit: float, unit: str = "s") 
     return {"name": name, "measured": measured, "limit": limit, "unit": unit, "met": met}
 
 
-def _objectives(experiment: Experiment, seen: Observed, figures: Row) -> Iterable[tuple[Row, str]]:
+def _objectives(
+    experiment: Experiment, seen: Observations, figures: Row
+) -> Iterable[tuple[Row, str]]:
     """Yield the row of each objective, with the reason to report if it is missed."""
     calls = [call for call in seen.calls if not call.server]
     has_responses = any(call.outcome == "ok" for call in calls)
@@ -169,7 +171,7 @@ def _objectives(experiment: Experiment, seen: Observed, figures: Row) -> Iterabl
             )
 
 
-def _unexpected_restarts(seen: Observed) -> Iterable[str]:
+def _unexpected_restarts(seen: Observations) -> Iterable[str]:
     def hit_by(actions: frozenset[str]) -> set[str]:
         return {name for f in seen.faults if f["action"] in actions for name in f["targets"]}
 
@@ -181,7 +183,7 @@ def _unexpected_restarts(seen: Observed) -> Iterable[str]:
             yield f"a container of the load's pod {name} restarted, although no fault stopped it"
 
 
-def _undecided(experiment: Experiment, seen: Observed) -> Iterable[str]:
+def _undecided(experiment: Experiment, seen: Observations) -> Iterable[str]:
     yield from seen.doubts()
     if experiment.load.clients and seen.writes is None:
         yield "failed to read the store, so it is unknown whether writes were lost"
@@ -201,7 +203,7 @@ def _undecided(experiment: Experiment, seen: Observed) -> Iterable[str]:
             yield f"check {check['name']} was not probed before and during the run"
 
 
-def _figures(seen: Observed) -> Row:
+def _figures(seen: Observations) -> Row:
     calls = [call for call in seen.calls if not call.server]
     acknowledged = [c for c in calls if c.outcome == "ok" and c.verb in WRITES]
     took_ms = sorted(1000 * (c.returned_s - c.invoked_s) for c in calls if c.outcome == "ok")
@@ -225,14 +227,14 @@ def _figures(seen: Observed) -> Row:
     }
 
 
-def _lost(seen: Observed) -> list[Call]:
+def _lost(seen: Observations) -> list[Call]:
     """Compare whole writes: a store that has lost one gives its revision to another."""
     written = {*(seen.writes or ())}
     acknowledged = (c for c in seen.calls if c.outcome == "ok" and c.verb in WRITES - {"delete"})
     return [c for c in acknowledged if Write(c.revision, c.name, c.value) not in written]
 
 
-def _longest_outage_s(calls: Sequence[Call], seen: Observed) -> float:
+def _longest_outage_s(calls: Sequence[Call], seen: Observations) -> float:
     """Return the longest time in which no client got a response."""
     answered = sorted(call.returned_s for call in calls if call.outcome in ("ok", "refused"))
     moments = [seen.begun_s, *answered, max(seen.ended_s, seen.begun_s)]
@@ -243,7 +245,7 @@ def percentile(ordered: Sequence[float], percent: int) -> float:
     return ordered[min(len(ordered) - 1, len(ordered) * percent // 100)] if ordered else 0.0
 
 
-def timeline(seen: Observed) -> list[Row]:
+def timeline(seen: Observations) -> list[Row]:
     """Return the responses, failures and p99 latency of each second."""
     rows: list[tuple[list[float], list[int]]] = [
         ([], [0]) for _ in range(int(seen.ended_s - seen.begun_s) + 1)

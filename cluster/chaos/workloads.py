@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator, Collection, Iterator
 from itertools import groupby
 
-from cluster.chaos.followed import Followed
+from cluster.chaos.followed import StoreWatch
 from cluster.chaos.pod_lives import PodLives
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -42,7 +42,7 @@ class WorkloadChecks:
     ) -> None:
         self._client = client
         self._judged = None if judged is None else {*judged, load_namespace}
-        self._followed = Followed(client, ROOT, self._note)
+        self._followed = StoreWatch(client, ROOT, self._note)
         self._history = History(blamed=_Anyone())
         self._checks = Workloads(self._history, removed=_Anyone())
         self._checks.ownership.asked_s = BUSY_S

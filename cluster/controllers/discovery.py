@@ -25,7 +25,7 @@ UNABLE = "unable to retrieve the complete list of server APIs"
 
 
 @dataclass(frozen=True)
-class Served:
+class ServedResources:
     """All resources in all versions, with each group's preferred version first.
 
     `failed` holds the errors of the group versions whose aggregated server does not respond.
@@ -51,7 +51,7 @@ class Served:
         return list(found.values())
 
 
-async def served(client: Client) -> Served:
+async def served(client: Client) -> ServedResources:
     """Discover all resources. Raises ApiError if the API server itself fails."""
     core, groups = await asyncio.gather(_get(client, "/api"), _get(client, "/apis"))
     if groups.get("kind") != FORM:
@@ -66,7 +66,7 @@ async def served(client: Client) -> Served:
                 failed[full] = f"stale GroupVersion discovery: {full}"
             else:
                 found += _aggregated(full, version.get("resources") or ())
-    return Served(tuple(found), failed)
+    return ServedResources(tuple(found), failed)
 
 
 async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
@@ -81,7 +81,7 @@ async def of_kind(client: Client, api_version: str, kind: str) -> Resource:
     return found[0]
 
 
-async def _one_by_one(client: Client, groups: Object) -> Served:
+async def _one_by_one(client: Client, groups: Object) -> ServedResources:
     """Use legacy discovery, for servers older than 1.27."""
     names = ["v1", *(v["groupVersion"] for g in groups["groups"] for v in _versions(g))]
     paths = [f"/apis/{name}" if "/" in name else f"/api/{name}" for name in names]
@@ -95,7 +95,7 @@ async def _one_by_one(client: Client, groups: Object) -> Served:
             raise answer
         else:
             found += _listed(name, answer.get("resources") or ())
-    return Served(tuple(found), failed)
+    return ServedResources(tuple(found), failed)
 
 
 def _versions(group: Object) -> list[Object]:

@@ -39,7 +39,7 @@ class Channel:
             ("grpc.default_authority", "localhost"),  # Some servers reject a path as :authority.
             ("grpc.max_reconnect_backoff_ms", _RECONNECT_MS_MAX),
         ]
-        self._place = sockets.Place(socket)
+        self._place = sockets.SocketAddress(socket)
         self._channel = grpc.aio.insecure_channel(f"unix://{self._place.path}", options=options)
 
     async def close(self) -> None:

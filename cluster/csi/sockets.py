@@ -30,7 +30,7 @@ def _file(path: str) -> tuple[int, int] | None:
     return found.st_ino, found.st_mtime_ns
 
 
-class Place:
+class SocketAddress:
     """An address for connecting to a socket.
 
     The kernel limits socket paths to 107 bytes, so a longer path is reached through an open

@@ -37,7 +37,7 @@ class Action:
 
 
 @dataclass
-class Started:
+class ActionRun:
     action: Action
     at_s: float
     output: str = ""
@@ -50,7 +50,7 @@ class Commands:
     def __init__(self, program: Sequence[str], options: Sequence[str], directory: Path) -> None:
         self._program, self._options, self._directory = program, options, directory
         self._tasks = Tasks()
-        self.started: deque[Started] = deque(maxlen=ACTIONS_MAX)
+        self.started: deque[ActionRun] = deque(maxlen=ACTIONS_MAX)
 
     def text(self, words: Sequence[str]) -> str:
         """Return the command as a user would type it."""
@@ -62,10 +62,10 @@ class Commands:
             raise CommandFailed(f"{ACTIONS_MAX} actions are running; wait until one has finished")
         if action.file:
             (self._directory / action.file[0]).write_text(action.file[1], encoding="utf-8")
-        self.started.append(started := Started(action, time.time()))
+        self.started.append(started := ActionRun(action, time.time()))
         self._tasks.run("action", self._run(started), action.title)
 
-    async def _run(self, started: Started) -> None:
+    async def _run(self, started: ActionRun) -> None:
         async with self._process(started.action.words, asyncio.subprocess.STDOUT) as process:
             assert process.stdout is not None
             while data := await process.stdout.read(OUTPUT_MAX):

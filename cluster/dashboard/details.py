@@ -30,7 +30,7 @@ API_S, COMMAND_S = 0.4, 2.0
 
 
 @dataclass
-class Fetched:
+class CachedDetail:
     value: Any = None
     freshness: Freshness = field(default_factory=Freshness)
     due_s: float = 0.0
@@ -39,13 +39,13 @@ class Fetched:
 class Details:
     def __init__(self, api: ApiMonitor, commands: Commands, tasks: Tasks) -> None:
         self._api, self._commands, self._tasks = api, commands, tasks
-        self._entries: OrderedDict[tuple[object, ...], Fetched] = OrderedDict()
+        self._entries: OrderedDict[tuple[object, ...], CachedDetail] = OrderedDict()
 
-    def pod(self, key: str) -> Fetched:
+    def pod(self, key: str) -> CachedDetail:
         namespace, name = meta.split_key(key)
         return self._get(("pod", key), API_S, lambda: self._api.client.get("pods", name, namespace))
 
-    def events(self, about: str) -> Fetched:
+    def events(self, about: str) -> CachedDetail:
         """Return the events of an object, newest first. See `objects.Event.about`."""
         kind, _, key = about.partition("/")
         namespace, name = meta.split_key(key)
@@ -59,7 +59,7 @@ class Details:
 
         return self._get(("events", about), API_S, fetch)
 
-    def pod_log(self, key: str, container: str, previous: bool) -> Fetched:
+    def pod_log(self, key: str, container: str, previous: bool) -> CachedDetail:
         namespace, name = meta.split_key(key)
         query: dict[str, str | int | None] = {
             "container": container, "tailLines": LOG_LINES, "limitBytes": LOG_BYTES,
@@ -76,14 +76,14 @@ class Details:
 
         return self._get(("log", key, container, previous), API_S, fetch)
 
-    def component_log(self, name: str) -> Fetched:
+    def component_log(self, name: str) -> CachedDetail:
         async def fetch() -> str:
             text = await self._commands.output("logs", name, "--tail", str(LOG_LINES))
             return text[-LOG_BYTES:].decode(errors="replace")
 
         return self._get(("component", name), COMMAND_S, fetch)
 
-    def result(self, run: str) -> Fetched:
+    def result(self, run: str) -> CachedDetail:
         """Return the result of a finished run, which never changes."""
 
         async def fetch() -> Any:
@@ -93,8 +93,8 @@ class Details:
 
     def _get(
         self, key: tuple[object, ...], pause_s: float, fetch: Callable[[], Awaitable[Any]]
-    ) -> Fetched:
-        entry = self._entries.setdefault(key, Fetched())
+    ) -> CachedDetail:
+        entry = self._entries.setdefault(key, CachedDetail())
         self._entries.move_to_end(key)
         if len(self._entries) > ENTRIES_MAX:
             self._entries.popitem(last=False)
@@ -104,7 +104,7 @@ class Details:
         return entry
 
     async def _fetch(
-        self, entry: Fetched, pause_s: float, fetch: Callable[[], Awaitable[Any]]
+        self, entry: CachedDetail, pause_s: float, fetch: Callable[[], Awaitable[Any]]
     ) -> None:
         wait_s = min(pause_s, COMMAND_S)
         try:

@@ -67,7 +67,7 @@ class Event(NamedTuple):
 
 
 @dataclass
-class Requested:
+class NodeRequests:
     """The sum of the requests of a node's pods."""
 
     cpu: float = 0.0
@@ -93,8 +93,8 @@ class Objects:
         for table in self.workloads.values():
             yield from table.values()
 
-    def requested(self) -> dict[str, Requested]:
-        totals: dict[str, Requested] = defaultdict(Requested)
+    def requested(self) -> dict[str, NodeRequests]:
+        totals: dict[str, NodeRequests] = defaultdict(NodeRequests)
         for each in self.pods.values():
             if each.node and not each.finished:
                 total = totals[each.node]

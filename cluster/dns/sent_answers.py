@@ -13,7 +13,7 @@ _ADDRESS = b"\xc0\x0c\x00\x01\x00\x01"
 
 
 @dataclass
-class _Sent:
+class _CachedReply:
     """An encoded reply without its ID. Its address records span `start` to `end`."""
 
     answer: bytes
@@ -37,7 +37,7 @@ class SentAnswers:
 
     def __init__(self) -> None:
         self._zone: Zone | None = None
-        self._by_question: dict[bytes, _Sent] = {}
+        self._by_question: dict[bytes, _CachedReply] = {}
 
     def find(self, zone: Zone | None, query: bytes) -> bytes | None:
         if zone is not self._zone:
@@ -55,7 +55,7 @@ class SentAnswers:
         if len(self._by_question) >= QUESTIONS_MAX:
             self._by_question.clear()
         start, end = _addresses(answer)
-        self._by_question[query[2:]] = _Sent(answer[2:], start - 2, end - 2)
+        self._by_question[query[2:]] = _CachedReply(answer[2:], start - 2, end - 2)
 
 
 def _addresses(answer: bytes) -> tuple[int, int]:

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from cluster.ingress import checks, nginx, patterns
-from cluster.ingress.quoting import Unfit
-from cluster.ingress.references import Known, Missing, key_pair, service_port
+from cluster.ingress.quoting import UnusableText
+from cluster.ingress.references import Missing, ReferenceTargets, key_pair, service_port
 from cluster.ingress.registration import INGRESS
 from cluster.ingress.routes import (
     CHOICES_MAX,
@@ -47,7 +47,7 @@ _UNAVAILABLE = Backend(actions=(Reply(503, "The Service of this address cannot b
 
 
 @dataclass
-class Wanted:
+class ParsedIngress:
     """The supported part of an Ingress, and the problems with the rest."""
 
     routes: list[Route] = field(default_factory=list)
@@ -79,17 +79,17 @@ def class_object(name: str, *, default: bool) -> Object:
     }
 
 
-def wanted(ingress: Object, known: Known) -> Wanted:
+def wanted(ingress: Object, known: ReferenceTargets) -> ParsedIngress:
     """Translate an Ingress into routes and certificates. Never raises."""
     try:
-        return _Reading(ingress, known).all()
+        return _IngressParser(ingress, known).all()
     except Exception as error:  # One unforeseen object must not stop the updates of all Ingresses.
         message = f"failed to translate the Ingress: {error!r}; check its spec"
-        return Wanted(problems=[Problem(NOT_SERVED, message)])
+        return ParsedIngress(problems=[Problem(NOT_SERVED, message)])
 
 
-class _Reading:
-    def __init__(self, ingress: Object, known: Known) -> None:
+class _IngressParser:
+    def __init__(self, ingress: Object, known: ReferenceTargets) -> None:
         self._ingress, self._known, self._spec = ingress, known, ingress["spec"]
         self._namespace: str = ingress["metadata"]["namespace"]
         self._age, self._owner = isolation.age(ingress), Owner.of("Ingress", ingress)
@@ -103,9 +103,9 @@ class _Reading:
         tls = self._spec.get("tls") or ()
         self._secure_hosts = {host for each in tls for host in each.get("hosts") or ("",)}
         self._options, self._is_closed = nginx.Options(), False
-        self._found = Wanted()
+        self._found = ParsedIngress()
 
-    def all(self) -> Wanted:
+    def all(self) -> ParsedIngress:
         rules = [*self._rules()]
         if (size := len(rules) + len(self._spec.get("tls") or ())) > CHOICES_MAX // 2:
             limit = f"it has {size} paths and TLS entries (limit: {CHOICES_MAX // 2})"
@@ -132,9 +132,11 @@ class _Reading:
             options = nginx.read(self._ingress, self._known)
             backends = {(options.use_regex and match.path, repr(each)) for match, each in rules}
             if len(backends) * len(repr(options.guards)) > _GUARD_BYTES_MAX:
-                raise Unfit("too many paths share this many source ranges and users; use fewer")
+                raise UnusableText(
+                    "too many paths share this many source ranges and users; use fewer"
+                )
             self._options = options
-        except Unfit as error:
+        except UnusableText as error:
             self._is_closed = True
             self._problem(NOT_SERVED, f"the Ingress responds with 503: {error}")
         else:
@@ -204,7 +206,7 @@ class _Reading:
         match = match if match.exact else replace(match, pattern=pattern)
         try:
             patterns.validate(pattern)
-        except Unfit as error:
+        except UnusableText as error:
             self._problem("PathNotServed", f"{match.host}{match.path[:200]}: {error}")
             if self._is_guarded:
                 self._add(replace(match, pattern=patterns.literal_prefix(pattern)), _UNAVAILABLE)
@@ -217,7 +219,7 @@ class _Reading:
         route = Route(HTTP, match, ((1, backend),), self._age, last, self._owner)
         try:
             checks.check(route)
-        except Unfit as error:
+        except UnusableText as error:
             self._problem("PathNotServed", f"{match.host}{match.path[:200]}: {error}")
             return
         redirects = self._always_redirects or (secure and self._redirects)

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 
 from cluster.ingress import actions, passwords
-from cluster.ingress.quoting import Unfit
-from cluster.ingress.references import Known
+from cluster.ingress.quoting import UnusableText
+from cluster.ingress.references import ReferenceTargets
 from cluster.ingress.routes import Action, BasicAuth, BodyLimit, RedirectTo, SourceRanges
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -77,11 +77,13 @@ def secret_key(ingress: Object) -> str:
     return f"{meta.namespace(ingress)}/{name}" if name and "/" not in name else name
 
 
-def read(ingress: Object, known: Known) -> Options:
-    """Raises Unfit if the Ingress cannot be served the way its annotations require."""
+def read(ingress: Object, known: ReferenceTargets) -> Options:
+    """Raises UnusableText if the Ingress cannot be served the way its annotations require."""
     if unsupported := [*_unsupported_protection(ingress)]:
         names = ", ".join(unsupported)
-        raise Unfit(f"{names}: this protection is not implemented; remove it to be served without")
+        raise UnusableText(
+            f"{names}: this protection is not implemented; remove it to be served without"
+        )
     given = own(ingress)
     options = Options(
         guards=(*_source_ranges(given, known), *_basic_auth(ingress, given, known)),
@@ -109,7 +111,9 @@ def _unsupported_protection(ingress: Object) -> Iterator[str]:
 def _text(given: Mapping[str, str], name: str, form: str, example: str) -> str:
     value = given.get(name, "")
     if value and not (len(value) <= 900 and value.isprintable() and re.fullmatch(form, value)):
-        raise Unfit(f"{PREFIX}{name}: expected a value like {example}, found {value[:100]!r}")
+        raise UnusableText(
+            f"{PREFIX}{name}: expected a value like {example}, found {value[:100]!r}"
+        )
     return value
 
 
@@ -131,31 +135,35 @@ def _redirects(given: Mapping[str, str]) -> Iterator[RedirectTo]:
             yield RedirectTo(code, url.removesuffix("$request_uri"), url.endswith("$request_uri"))
 
 
-def _source_ranges(given: Mapping[str, str], known: Known) -> Iterator[SourceRanges]:
+def _source_ranges(given: Mapping[str, str], known: ReferenceTargets) -> Iterator[SourceRanges]:
     allow = next((name for name in _ALLOW if given.get(name)), _ALLOW[0])
     for name in (_DENY, allow):
         if not given.get(name):
             continue
         if not known.sees_clients:
-            raise Unfit(f"{PREFIX}{name}: {CLIENTS_HIDDEN}")
+            raise UnusableText(f"{PREFIX}{name}: {CLIENTS_HIDDEN}")
         texts = filter(None, map(str.strip, given[name].split(",")))
         try:
             ranges = tuple(str(ip_network(each, strict=False)) for each in texts)
         except ValueError as error:
-            raise Unfit(f"{PREFIX}{name}: {error}; list CIDRs separated by commas") from None
+            raise UnusableText(f"{PREFIX}{name}: {error}; list CIDRs separated by commas") from None
         yield SourceRanges(ranges, allow=name != _DENY)
 
 
-def _basic_auth(ingress: Object, given: Mapping[str, str], known: Known) -> Iterator[BasicAuth]:
+def _basic_auth(
+    ingress: Object, given: Mapping[str, str], known: ReferenceTargets
+) -> Iterator[BasicAuth]:
     key = secret_key(ingress)
     if not key and not given.get("auth-type"):
         return
     if given.get("auth-type") != "basic" or not key:
-        raise Unfit(f"set {PREFIX}auth-type to basic and {PREFIX}auth-secret to a Secret's name")
+        raise UnusableText(
+            f"set {PREFIX}auth-type to basic and {PREFIX}auth-secret to a Secret's name"
+        )
     is_own = meta.split_key(key)[0] == meta.namespace(ingress)
     secret = (known.passwords or known.secrets).get(key) if is_own else None
     if secret is None or secret.get("type", SECRET_TYPE) != SECRET_TYPE:
-        raise Unfit(
+        raise UnusableText(
             f"{PREFIX}auth-secret: create the Opaque Secret {key} in the Ingress' namespace"
         )
     encoded = secret.get("data") or {}
@@ -166,5 +174,5 @@ def _basic_auth(ingress: Object, given: Mapping[str, str], known: Known) -> Iter
         entries = data.get("auth", "").splitlines()
     try:
         yield BasicAuth(given.get("auth-realm", ""), passwords.users(entries))
-    except Unfit as error:
-        raise Unfit(f"failed to read the passwords in Secret {key}: {error}") from None
+    except UnusableText as error:
+        raise UnusableText(f"failed to read the passwords in Secret {key}: {error}") from None

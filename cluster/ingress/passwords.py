@@ -6,7 +6,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator
 
-from cluster.ingress.quoting import Unfit, template, word
+from cluster.ingress.quoting import UnusableText, template, word
 from cluster.ingress.routes import BasicAuth
 
 USERS_MAX = 100
@@ -62,7 +62,7 @@ end, 2)
 
 
 def users(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """Parse lines of the form USER:HASH. Raises Unfit, whose message never contains a hash."""
+    """Parse lines of the form USER:HASH. Raises UnusableText, whose message never contains a hash."""
     found: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, entries), 1):
         if not line or line.startswith("#"):
@@ -70,10 +70,12 @@ def users(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
         name, hashed, *_ = [*line.split(":"), ""]
         if not name or not name.isprintable() or not _SUPPORTED.fullmatch(hashed):
             hashes = "apr1, bcrypt up to cost 8, SHA-crypt up to 10000 rounds, SHA-1 or crypt"
-            raise Unfit(f"entry {number} is not USER:HASH with {hashes}; create it with htpasswd")
+            raise UnusableText(
+                f"entry {number} is not USER:HASH with {hashes}; create it with htpasswd"
+            )
         found.setdefault(name, hashed)
     if not 0 < len(found) <= USERS_MAX:
-        raise Unfit(f"expected 1 to {USERS_MAX} users, found {len(found)}")
+        raise UnusableText(f"expected 1 to {USERS_MAX} users, found {len(found)}")
     return tuple(found.items())
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from cluster.ingress.quoting import Unfit, word
+from cluster.ingress.quoting import UnusableText, word
 from cluster.machinery import regex
 
 PATH_MAX = 2048
@@ -20,11 +20,11 @@ def validate(pattern: str) -> None:
     """Raise Unfit unless the pattern can be embedded in a group."""
     word(pattern)
     if "\\Q" in pattern or "\\C" in pattern:
-        raise Unfit("\\Q and \\C are not supported; escape single characters instead")
+        raise UnusableText("\\Q and \\C are not supported; escape single characters instead")
     try:
         regex.compile(pattern)
     except regex.RegexError as error:
-        raise Unfit(f"{error}; use RE2 syntax") from None
+        raise UnusableText(f"{error}; use RE2 syntax") from None
 
 
 def matching(pattern: str) -> str:

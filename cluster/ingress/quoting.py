@@ -9,16 +9,16 @@ _HOST = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*")
 _TOKEN = re.compile(r"[A-Za-z0-9_.-]+")
 
 
-class Unfit(ValueError):
+class UnusableText(ValueError):
     """The text cannot be used in a configuration. The message is shown to its author."""
 
 
 def word(text: str) -> str:
-    """Quote text as one word. Raises Unfit if it is empty, too long or not printable."""
+    """Quote text as one word. Raises UnusableText if it is empty, too long or not printable."""
     if not text or len(text) > _MAX:
-        raise Unfit(f"a text of 1 to {_MAX} characters is needed, not one of {len(text)}")
+        raise UnusableText(f"a text of 1 to {_MAX} characters is needed, not one of {len(text)}")
     if not text.isprintable():
-        raise Unfit(f"{text!r} has characters that cannot be printed")
+        raise UnusableText(f"{text!r} has characters that cannot be printed")
     return "'" + text.replace("'", "'\\''") + "'"
 
 
@@ -30,9 +30,9 @@ def template(text: str, more: str = "") -> str:
 
 
 def token(text: str) -> str:
-    """Validate a name that is used as a function argument, such as a header. Raises Unfit."""
+    """Validate a name that is used as a function argument, such as a header. Raises UnusableText."""
     if not _TOKEN.fullmatch(text) or len(text) > _MAX:
-        raise Unfit(f"{text!r} may have letters, digits, '.', '_' and '-' only")
+        raise UnusableText(f"{text!r} may have letters, digits, '.', '_' and '-' only")
     return text
 
 

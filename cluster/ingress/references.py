@@ -38,7 +38,7 @@ class Objects(Protocol):
 
 
 @dataclass(frozen=True)
-class Known:
+class ReferenceTargets:
     """The objects that references can resolve to."""
 
     services: Objects

@@ -66,7 +66,7 @@ class IngressProxySettings:
 
 
 @dataclass(frozen=True)
-class _Loaded:
+class _LoadedConfiguration:
     """The loaded configuration. `wanted` is the requested one, without endpoints."""
 
     wanted: object
@@ -82,7 +82,7 @@ class IngressProxy:
     def __init__(self) -> None:
         self._tasks, self._changed = Tasks(), asyncio.Event()
         self._client: Client | None = None
-        self._loaded: _Loaded | None = None
+        self._loaded: _LoadedConfiguration | None = None
         self._failed: object = None
         """The last configuration that HAProxy rejected entirely."""
         self._is_rejected = False
@@ -220,7 +220,7 @@ class IngressProxy:
                     return
                 attempt = less
             else:
-                self._loaded = _Loaded(wanted, attempt, places)
+                self._loaded = _LoadedConfiguration(wanted, attempt, places)
                 return
 
     def _tell(self) -> None:

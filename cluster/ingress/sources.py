@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Iterator
 
 from cluster.client import Client, Informer, Informers
 from cluster.ingress import ingresses, nginx, registration
-from cluster.ingress.gateway.attachment import Attached, attach
-from cluster.ingress.gateway.following import Following
+from cluster.ingress.gateway.attachment import AttachmentResult, attach
+from cluster.ingress.gateway.following import GatewayWatches
 from cluster.ingress.plan import Plan
-from cluster.ingress.references import TLS_TYPE, Known, endpoints_of
+from cluster.ingress.references import TLS_TYPE, ReferenceTargets, endpoints_of
 from cluster.ingress.registration import SERVICE_NAME, SLICES
 from cluster.ingress.routes import Certificate, Entry, Owner, Route, ServicePort
 from cluster.machinery import meta
@@ -28,7 +28,7 @@ class Sources:
         self._password_secrets: set[str] = set()
         self._passwords: Informer | None = None
         self._informers, self._changed = Informers(client), changed
-        self._gateways = Following(self._informers, self._renew)
+        self._gateways = GatewayWatches(self._informers, self._renew)
         self._followed: dict[str, Informer] = {}
         self._plan, self._outdated = Plan(), True
         self.served: list[Object] = []
@@ -86,7 +86,7 @@ class Sources:
         self.served, self.owners, self.problems, self.closed = ours, owners, problems, closed
         return plan
 
-    async def _known(self, ours: Iterable[Object]) -> Known:
+    async def _known(self, ours: Iterable[Object]) -> ReferenceTargets:
         """Opaque Secrets are watched only once an Ingress uses basic authentication."""
         self._password_secrets = {*filter(None, map(nginx.secret_key, ours))}
         if self._password_secrets and self._passwords is None:
@@ -95,7 +95,9 @@ class Sources:
         if self._passwords is not None:
             await self._passwords.synced()
         secrets = await self._follow("secrets", f"type={TLS_TYPE}")
-        return Known(await self._follow("services"), secrets, self._passwords, self._sees_clients)
+        return ReferenceTargets(
+            await self._follow("services"), secrets, self._passwords, self._sees_clients
+        )
 
     def _on_password_secret(self, _kind: str, old: Object | None, new: Object | None) -> None:
         if any(meta.key(each) in self._password_secrets for each in (old, new) if each):
@@ -144,7 +146,7 @@ class Sources:
         return self._followed[resource]
 
 
-def _unaccepted(routes: Iterable[Object], attached: Attached) -> Iterator[Problem]:
+def _unaccepted(routes: Iterable[Object], attached: AttachmentResult) -> Iterator[Problem]:
     for route in routes:
         for _, conditions in attached.parents[meta.key(route)]:
             unsupported = (each for each in conditions if each.reason == "UnsupportedValue")

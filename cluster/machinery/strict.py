@@ -101,14 +101,14 @@ def _descend(
         _find_unknown(value, struct, path + ".", found, drop)
 
 
-class _Marked(dict[str, Any]):
+class _DictWithDuplicates(dict[str, Any]):
     """A JSON object that remembers which keys it was given twice."""
 
     repeated: tuple[str, ...]
 
 
 def _marked(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    obj = _Marked(pairs)
+    obj = _DictWithDuplicates(pairs)
     obj.repeated = ()
     if len(obj) < len(pairs):
         counts = Counter(name for name, _ in pairs)
@@ -164,7 +164,7 @@ def _find_repeated(value: Any, path: str, found: list[str]) -> None:
     if len(found) >= limits.MAX_CAUSES:
         return
     path = limits.shortened(path, limits.MAX_CAUSE_CHARS)
-    if isinstance(value, _Marked):
+    if isinstance(value, _DictWithDuplicates):
         found.extend(path + name for name in value.repeated[: limits.MAX_CAUSES])
         for name, item in value.items():
             if isinstance(item, dict | list):

@@ -8,7 +8,7 @@ from cluster.machinery import meta, openapi
 from cluster.machinery.meta import Object
 from cluster.machinery.printing.columns import NAME, Cells, Column, Printer
 from cluster.machinery.resources import Resource
-from cluster.metrics.samples import Used
+from cluster.metrics.samples import WindowUsage
 
 GROUP, VERSION = "metrics.k8s.io", "v1beta1"
 API_VERSION = f"{GROUP}/{VERSION}"
@@ -60,19 +60,19 @@ SCHEMAS = (
 )
 
 
-def node(about: Object, used: Used) -> Object:
+def node(about: Object, used: WindowUsage) -> Object:
     """Build a NodeMetrics object. `about` is the node's metadata."""
     return {**_head("NodeMetrics", about, used), "usage": _usage(used)}
 
 
-def pod(about: Object, used: Mapping[str, Used]) -> Object:
+def pod(about: Object, used: Mapping[str, WindowUsage]) -> Object:
     """Build a PodMetrics object from the pod's metadata and the usage of each container."""
     earliest = min(used.values(), key=lambda each: each.at_s)
     containers = [{"name": n, "usage": _usage(each)} for n, each in sorted(used.items())]
     return {**_head("PodMetrics", about, earliest), "containers": containers}
 
 
-def _head(kind: str, about: Object, used: Used) -> Object:
+def _head(kind: str, about: Object, used: WindowUsage) -> Object:
     kept = ("name", "namespace", "labels")
     metadata = {name: about[name] for name in kept if about.get(name)}
     return {
@@ -84,7 +84,7 @@ def _head(kind: str, about: Object, used: Used) -> Object:
     }
 
 
-def _usage(used: Used) -> Object:
+def _usage(used: WindowUsage) -> Object:
     nano, kibi = round(used.cores * 1e9), used.memory_bytes // 1024
     return {"cpu": f"{nano}n" if nano else "0", "memory": f"{kibi}Ki"}
 

@@ -29,7 +29,7 @@ class Point:
 
 
 @dataclass(frozen=True, slots=True)
-class Used:
+class WindowUsage:
     """The usage between two samples that are `window_s` apart. The later one is from `at_s`."""
 
     cores: float
@@ -39,14 +39,14 @@ class Used:
 
 
 @dataclass
-class Measured:
+class NodeSamples:
     """The samples from one scrape of one node."""
 
     node: Point | None = None
     containers: dict[PodKey, dict[str, Point]] = field(default_factory=dict)
 
 
-def measured(samples: Iterable[Sample], now_s: float) -> dict[str, Measured]:
+def measured(samples: Iterable[Sample], now_s: float) -> dict[str, NodeSamples]:
     """Group samples by their node label ("" without one). `now_s` is the default timestamp."""
     found: dict[tuple[str, str, str, str], dict[str, Sample]] = {}
     for sample in samples:
@@ -59,9 +59,9 @@ def measured(samples: Iterable[Sample], now_s: float) -> dict[str, Measured]:
         else:
             continue
         found.setdefault(key, {})[what] = sample
-    result: dict[str, Measured] = {}
+    result: dict[str, NodeSamples] = {}
     for (node, namespace, pod, container), parts in found.items():
-        point, own = _point(parts, now_s), result.setdefault(node, Measured())
+        point, own = _point(parts, now_s), result.setdefault(node, NodeSamples())
         if point is not None and not container:
             own.node = point
         elif point is not None:
@@ -77,7 +77,7 @@ def _point(parts: Mapping[str, Sample], now_s: float) -> Point | None:
     return Point(cpu.at_s or now_s, cpu.value, memory.value, started.value if started else 0.0)
 
 
-def used(last: Point, before: Point | None) -> Used | None:
+def used(last: Point, before: Point | None) -> WindowUsage | None:
     """Compute the usage between two samples, or return None if there is no baseline yet."""
     if before is None or before.cpu_s > last.cpu_s or before.started_at_s != last.started_at_s:
         age_s = last.at_s - last.started_at_s
@@ -88,17 +88,17 @@ def used(last: Point, before: Point | None) -> Used | None:
     if window_s < MIN_WINDOW_S:
         return None
     cores = (last.cpu_s - before.cpu_s) / window_s
-    return Used(cores, int(last.memory_bytes), last.at_s, window_s)
+    return WindowUsage(cores, int(last.memory_bytes), last.at_s, window_s)
 
 
 class Samples:
     """Samples by node, so that removing a node also removes its pods."""
 
     def __init__(self) -> None:
-        self._last: dict[str, Measured] = {}
-        self._before: dict[str, Measured] = {}
+        self._last: dict[str, NodeSamples] = {}
+        self._before: dict[str, NodeSamples] = {}
 
-    def put(self, node: str, found: Measured) -> None:
+    def put(self, node: str, found: NodeSamples) -> None:
         """Store a scrape. A repeated sample, which the kubelet has cached, is ignored."""
         last = self._last.get(node)
         if last is not None and last.node and found.node:
@@ -113,16 +113,16 @@ class Samples:
             self._last.pop(gone)
             self._before.pop(gone, None)
 
-    def node(self, name: str, now_s: float) -> Used | None:
+    def node(self, name: str, now_s: float) -> WindowUsage | None:
         last, before = self._last.get(name), self._before.get(name)
         if last is None or last.node is None or before is None or before.node is None:
             return None
         return used(last.node, before.node) if now_s - last.node.at_s < STALE_S else None
 
-    def pods(self, now_s: float) -> Iterator[tuple[PodKey, dict[str, Used]]]:
+    def pods(self, now_s: float) -> Iterator[tuple[PodKey, dict[str, WindowUsage]]]:
         """Yield the usage of the pods whose containers all have a result."""
         for node, last in self._last.items():
-            old = self._before.get(node) or Measured()
+            old = self._before.get(node) or NodeSamples()
             for key, points in last.containers.items():
                 before = old.containers.get(key) or {}
                 known = {n: used(point, before.get(n)) for n, point in points.items()}

@@ -20,7 +20,7 @@ from cluster.client.timeouts import timeout
 from cluster.client.transport import Request, Transport
 from cluster.machinery import meta
 from cluster.metrics import exposition
-from cluster.metrics.samples import Measured, Samples, measured
+from cluster.metrics.samples import NodeSamples, Samples, measured
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ LARGE_BYTES, SELDOM_ROUNDS = 1 << 20, 4
 
 
 @dataclass(frozen=True)
-class _Place:
+class _ScrapeTarget:
     """A scrape target, which reports on one or more nodes."""
 
     host: str
@@ -73,8 +73,8 @@ class Scraper:
         """`tls` holds the client certificate for kubelets."""
         self._seams, self._tls, self._samples = seams, tls, samples
         self._resolution_s = resolution_s
-        self._nodes: dict[str, _Place] = {}
-        self._pauses: dict[_Place, _Pause] = {}
+        self._nodes: dict[str, _ScrapeTarget] = {}
+        self._pauses: dict[_ScrapeTarget, _Pause] = {}
         self._new = asyncio.Event()
         self._slots = asyncio.Semaphore(AT_ONCE)
         self._tasks = Tasks(seams.clock)
@@ -121,7 +121,7 @@ class Scraper:
         while True:
             self._new.clear()
             self._samples.keep(self._nodes)
-            places: dict[_Place, list[str]] = {}
+            places: dict[_ScrapeTarget, list[str]] = {}
             for name, place in self._nodes.items():
                 places.setdefault(place, []).append(name)
             self._pauses = {
@@ -142,7 +142,7 @@ class Scraper:
                 await self._new.wait()
             await self._seams.clock.sleep(soon)
 
-    async def _ask(self, place: _Place, names: Sequence[str]) -> None:
+    async def _ask(self, place: _ScrapeTarget, names: Sequence[str]) -> None:
         now_s = self._seams.clock.now()
         pause = self._pauses.get(place, _Pause())
         if now_s < pause.again_s:
@@ -164,7 +164,7 @@ class Scraper:
             if (own := found.get(name) or found.get("")) is not None:
                 self._samples.put(name, own)
 
-    async def _get(self, place: _Place, timeout_s: float) -> str:
+    async def _get(self, place: _ScrapeTarget, timeout_s: float) -> str:
         url = f"https://{place.host}:{place.port}"
         transport = Transport((url,), self._seams, self._tls)
         try:
@@ -180,11 +180,11 @@ class _NoMetricsError(Exception):
     """The response does not contain metrics."""
 
 
-def _measured(text: str, now_s: float) -> dict[str, Measured]:
+def _measured(text: str, now_s: float) -> dict[str, NodeSamples]:
     return measured(exposition.parse(text), now_s)
 
 
-def _place(node: meta.Object) -> _Place | None:
+def _place(node: meta.Object) -> _ScrapeTarget | None:
     """Return the node's scrape target, or None if it is unknown or scraping is disabled."""
     annotations = node["metadata"].get("annotations") or {}
     path = annotations.get(SHARED_ANNOTATION) or annotations.get(PATH_ANNOTATION, PATH)
@@ -194,4 +194,4 @@ def _place(node: meta.Object) -> _Place | None:
     endpoint = (status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}
     if not host or not path:
         return None
-    return _Place(str(host), int(endpoint.get("Port") or KUBELET_PORT), path)
+    return _ScrapeTarget(str(host), int(endpoint.get("Port") or KUBELET_PORT), path)

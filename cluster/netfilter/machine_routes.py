@@ -16,7 +16,7 @@ Network = TypeVar("Network", IPv4Network, IPv6Network)
 
 
 @dataclass(frozen=True)
-class Routed(Generic[Network]):
+class HostRoute(Generic[Network]):
     link: str
     to: Network
     is_advertised: bool = False
@@ -25,13 +25,13 @@ class Routed(Generic[Network]):
     """Whether the destination is directly reachable on the link. IPv6 only."""
 
 
-def table() -> list[Routed[IPv4Network]]:
+def table() -> list[HostRoute[IPv4Network]]:
     """Return the main IPv4 table. The default route has the destination 0.0.0.0/0."""
     with open("/proc/thread-self/net/route", encoding="utf-8") as file:
         return [_parse(line.split()) for line in list(file)[1:]]
 
 
-def table_ipv6() -> list[Routed[IPv6Network]]:
+def table_ipv6() -> list[HostRoute[IPv6Network]]:
     """Return the routes of all IPv6 tables, or none if the kernel has no IPv6."""
     try:
         with open("/proc/thread-self/net/ipv6_route", encoding="utf-8") as file:
@@ -40,14 +40,14 @@ def table_ipv6() -> list[Routed[IPv6Network]]:
         return []
 
 
-def _parse_ipv6(columns: list[str]) -> Routed[IPv6Network]:
+def _parse_ipv6(columns: list[str]) -> HostRoute[IPv6Network]:
     """Parse the columns: destination, prefix length, ..., flags, link."""
     to = IPv6Network((bytes.fromhex(columns[0]), int(columns[1], 16)))
     flags = int(columns[-2], 16)
-    return Routed(columns[-1], to, bool(flags & _ADVERTISED), not flags & (_LOCAL | _GATEWAY))
+    return HostRoute(columns[-1], to, bool(flags & _ADVERTISED), not flags & (_LOCAL | _GATEWAY))
 
 
-def _parse(columns: list[str]) -> Routed[IPv4Network]:
+def _parse(columns: list[str]) -> HostRoute[IPv4Network]:
     """Parse the columns: link, destination, ..., mask. Numbers are in host byte order."""
     address, mask = (int(columns[place], 16) for place in (1, 7))
-    return Routed(columns[0], IPv4Network((address.to_bytes(4, "little"), mask.bit_count())))
+    return HostRoute(columns[0], IPv4Network((address.to_bytes(4, "little"), mask.bit_count())))

@@ -13,7 +13,7 @@ from typing import Any
 
 from cluster.machinery.meta import Object
 from cluster.operator_tests.record import RANDOM, is_of_cluster
-from cluster.operator_tests.written import Ignored
+from cluster.operator_tests.written import IgnoreRule
 
 Fields = dict[str, Any]
 State = dict[str, Fields]
@@ -133,10 +133,10 @@ def differences(expected: State, found: State) -> list[Difference]:
     return told
 
 
-class Expected:
+class ExpectedState:
     """The baseline's final state, without the fields that vary between runs or are ignored."""
 
-    def __init__(self, runs: Sequence[State], ignore: Sequence[Ignored]) -> None:
+    def __init__(self, runs: Sequence[State], ignore: Sequence[IgnoreRule]) -> None:
         self._good, self._ignore = runs[0], ignore
         found = chain.from_iterable(differences(self._good, again) for again in runs[1:])
         self.unsteady = {(each.object, each.field) for each in self._kept(found)}
@@ -153,7 +153,7 @@ class Expected:
         return [each for each in found if not any(_fits(rule, each) for rule in self._ignore)]
 
 
-def _fits(rule: Ignored, found: Difference) -> bool:
+def _fits(rule: IgnoreRule, found: Difference) -> bool:
     kind, _, place = found.object.partition(" ")
     name = place.rpartition("/")[2].partition(" #")[0]
     return (

@@ -64,7 +64,7 @@ class Disturbance:
         return False
 
 
-class Stopping(Disturbance):
+class CrashDisturbance(Disturbance):
     def __init__(self, run: Run, plan: Stop) -> None:
         super().__init__(run)
         self._plan, self._has_killed = plan, False
@@ -111,7 +111,7 @@ class LookingBack(Disturbance):
                 self.doubt = ""
 
 
-class Missing(Disturbance):
+class MissedEventsDisturbance(Disturbance):
     def __init__(self, run: Run, plan: Miss) -> None:
         super().__init__(run)
         self._plan, self.doubt = plan, "no watch of the operator missed an event"
@@ -138,9 +138,9 @@ class Missing(Disturbance):
 def of(plan: Plan | None, run: Run) -> Disturbance:
     match plan:
         case Stop():
-            return Stopping(run, plan)
+            return CrashDisturbance(run, plan)
         case Old():
             return LookingBack(run, plan)
         case Miss():
-            return Missing(run, plan)
+            return MissedEventsDisturbance(run, plan)
     return Disturbance(run)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from cluster.operator_tests.comparison import Expected, State
+from cluster.operator_tests.comparison import ExpectedState, State
 from cluster.operator_tests.record import Record
-from cluster.operator_tests.written import Ignored
+from cluster.operator_tests.written import IgnoreRule
 
 
 @dataclass(frozen=True)
@@ -23,9 +23,9 @@ class Outcome:
 
 
 class GoodRuns:
-    def __init__(self, runs: Sequence[Outcome], ignore: Sequence[Ignored]) -> None:
+    def __init__(self, runs: Sequence[Outcome], ignore: Sequence[IgnoreRule]) -> None:
         self._runs, self._ignore = runs, ignore
-        self._expected = Expected([run.state for run in runs], ignore)
+        self._expected = ExpectedState([run.state for run in runs], ignore)
 
     def __len__(self) -> int:
         return len(self._runs)

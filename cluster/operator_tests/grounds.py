@@ -44,14 +44,14 @@ class Operator(Protocol):
 
 
 @dataclass(frozen=True)
-class Ground:
+class RunEnvironment:
     kube: Cluster
     audit_log: Path
     operator: Operator
 
 
 @contextlib.contextmanager
-def ground(test: OperatorTest, folder: str) -> Iterator[Ground]:
+def ground(test: OperatorTest, folder: str) -> Iterator[RunEnvironment]:
     """Set up the cluster and the operator, and remove both when the block exits."""
     made = _beside(test, folder) if test.command else _inside(test)
     with made as found:
@@ -63,7 +63,7 @@ def ground(test: OperatorTest, folder: str) -> Iterator[Ground]:
 
 
 @contextlib.contextmanager
-def _beside(test: OperatorTest, folder: str) -> Iterator[Ground]:
+def _beside(test: OperatorTest, folder: str) -> Iterator[RunEnvironment]:
     with dev_cluster(audit_policy=POLICY) as kube:
         home = Path(kube.kubeconfig).parent
         (temporary := home / "operator-tmp").mkdir()  # Killed operators leave files there.
@@ -73,15 +73,15 @@ def _beside(test: OperatorTest, folder: str) -> Iterator[Ground]:
             "TMPDIR": str(temporary),
         }
         operator = OperatorProcess(test.command, environment, folder, home / "operator.log")
-        yield Ground(kube, home / "audit.log", operator)
+        yield RunEnvironment(kube, home / "audit.log", operator)
 
 
 @contextlib.contextmanager
-def _inside(test: OperatorTest) -> Iterator[Ground]:
+def _inside(test: OperatorTest) -> Iterator[RunEnvironment]:
     with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as policy:
         policy.write(POLICY.replace("NAMESPACE", test.deployment.namespace))
         policy.flush()
         with full_cluster("--nodes", "1", "--audit-policy", policy.name) as kube:
             logs = Path(kube.kubeconfig).parent / NAME / "logs"
             operator = DeployedOperator(kube, test.deployment)
-            yield Ground(kube, logs / "api-server-0-audit.log", operator)
+            yield RunEnvironment(kube, logs / "api-server-0-audit.log", operator)

@@ -16,7 +16,7 @@ from cluster.machinery.status import ApiError
 from cluster.operator_tests import comparison, disturbances
 from cluster.operator_tests.comparison import State
 from cluster.operator_tests.good_runs import Outcome
-from cluster.operator_tests.grounds import Ground, ground
+from cluster.operator_tests.grounds import RunEnvironment, ground
 from cluster.operator_tests.plans import Plan
 from cluster.operator_tests.record import Record
 from cluster.operator_tests.written import WAIT, OperatorTest, Step
@@ -75,7 +75,7 @@ class _Run:
     """One run in progress. Implements `disturbances.Run`."""
 
     def __init__(
-        self, test: OperatorTest, folder: str, on: Ground, quiet_s: float, patience_s: float
+        self, test: OperatorTest, folder: str, on: RunEnvironment, quiet_s: float, patience_s: float
     ) -> None:
         self._test, self._folder, self._kube, self._operator = test, folder, on.kube, on.operator
         self._quiet_s, self._patience_s = quiet_s, patience_s

@@ -47,7 +47,7 @@ class Step:
 
 
 @dataclass(frozen=True)
-class Ignored:
+class IgnoreRule:
     kind: str
     name: str
     field: str
@@ -75,7 +75,7 @@ class OperatorTest:
     environment: Mapping[str, str]
     install: Sequence[str]
     steps: Sequence[Step]
-    ignore: Sequence[Ignored]
+    ignore: Sequence[IgnoreRule]
     checks: Sequence[Check]
 
 
@@ -90,12 +90,15 @@ def read(given: Object) -> OperatorTest:
         environment=operator["environment"],
         install=spec["install"],
         steps=[_step(number, step) for number, step in enumerate(spec["steps"])],
-        ignore=[*(Ignored(**each) for each in spec["ignore"]), *_own(operator.get("deployment"))],
+        ignore=[
+            *(IgnoreRule(**each) for each in spec["ignore"]),
+            *_own(operator.get("deployment")),
+        ],
         checks=[Check(**each) for each in spec["checks"]],
     )
 
 
-def _own(deployment: Object | None) -> list[Ignored]:
+def _own(deployment: Object | None) -> list[IgnoreRule]:
     """Ignore the operator's own Deployment, ReplicaSets and Pods, which change when it is
     killed.
     """
@@ -103,7 +106,7 @@ def _own(deployment: Object | None) -> list[Ignored]:
         return []
     name = deployment["name"]
     own = {"Deployment": name, "ReplicaSet": f"{name}-*", "Pod": f"{name}-*"}
-    return [Ignored(kind, pattern, "*") for kind, pattern in own.items()]
+    return [IgnoreRule(kind, pattern, "*") for kind, pattern in own.items()]
 
 
 @cache

@@ -20,7 +20,7 @@ from cluster.http.messages import encode_head
 from cluster.machinery import meta
 from cluster.machinery.endpoints import Object
 from cluster.proxy import rules
-from cluster.proxy.rules import Here
+from cluster.proxy.rules import LocalNode
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ _HEAD_MAX_BYTES, _TIMEOUT_S = 16 << 10, 10.0
 Address = tuple[str, int]
 
 
-class Answering(Protocol):
+class HealthEndpoint(Protocol):
     """An HTTP endpoint of the proxy. `owner` names it in log messages."""
 
     @property
@@ -54,7 +54,7 @@ class Check:
         return response(200 if self.endpoints else 503, orjson.dumps(told), more=weight)
 
 
-def of_service(service: Object, slices: Iterable[Object], here: Here) -> dict[Address, Check]:
+def of_service(service: Object, slices: Iterable[Object], here: LocalNode) -> dict[Address, Check]:
     """Return a Service's checks: the node's address covers this node, the host's all its nodes."""
     port, name = service["spec"].get("healthCheckNodePort"), meta.key(service)
     if not port or not here.ip or not rules.address_of(service, here.family):
@@ -90,12 +90,12 @@ class HealthChecks:
 
     def __init__(self, seams: Seams) -> None:
         self._seams = seams
-        self._of: dict[str, Mapping[Address, Answering]] = {}
+        self._of: dict[str, Mapping[Address, HealthEndpoint]] = {}
         self._open: dict[Address, Listener] = {}
         self._taken: set[Address] = set()
-        self.checks: dict[Address, Answering] = {}
+        self.checks: dict[Address, HealthEndpoint] = {}
 
-    def replace(self, owner: str, checks: Mapping[Address, Answering]) -> None:
+    def replace(self, owner: str, checks: Mapping[Address, HealthEndpoint]) -> None:
         """Set a Service's checks. They take effect at the next `apply`."""
         self._of.pop(owner, None)
         if checks:
@@ -108,7 +108,9 @@ class HealthChecks:
             await self._open.pop(at).close()
         for at in self.checks.keys() - self._open.keys():
             try:
-                self._open[at] = await self._seams.network.listen(*at, partial(_Asked, self, at))
+                self._open[at] = await self._seams.network.listen(
+                    *at, partial(_HealthConnection, self, at)
+                )
                 self._taken.discard(at)
             except OSError as error:
                 if at not in self._taken:
@@ -127,7 +129,7 @@ class HealthChecks:
         await self.apply()
 
 
-class _Asked(asyncio.Protocol):
+class _HealthConnection(asyncio.Protocol):
     """Handles one request and closes the connection."""
 
     def __init__(self, checks: HealthChecks, at: Address) -> None:

@@ -33,7 +33,7 @@ class Ranges:
 
 
 @dataclass(frozen=True)
-class Inside:
+class InClusterBackends:
     """The backends for in-cluster clients of an external address with a Local traffic policy.
 
     These clients are treated as if they had gone through an external load balancer. `machine` holds

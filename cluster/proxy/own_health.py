@@ -10,9 +10,9 @@ import orjson
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.node_matching import TO_BE_DELETED
-from cluster.proxy.health_checks import Address, Answering, response
+from cluster.proxy.health_checks import Address, HealthEndpoint, response
 from cluster.proxy.machine_addresses import LOCALHOST
-from cluster.proxy.rules import Here
+from cluster.proxy.rules import LocalNode
 
 HEALTH_PORT, MODE_PORT = 10256, 10249
 _NOT_FOUND = response(404, b"404 page not found\n", "text/plain")
@@ -64,14 +64,14 @@ class Mode:
         return found if path == "/proxyMode" else _NOT_FOUND
 
 
-def answers(places: Iterable[Here], mode: str, state: State) -> dict[Address, Answering]:
+def answers(places: Iterable[LocalNode], mode: str, state: State) -> dict[Address, HealthEndpoint]:
     """Return the endpoints on the node's address and, for one node per host, on the host's."""
     hosts = [host for here in places for host in _hosts(here)]
-    found: dict[Address, Answering] = {(host, HEALTH_PORT): OwnHealth(state) for host in hosts}
+    found: dict[Address, HealthEndpoint] = {(host, HEALTH_PORT): OwnHealth(state) for host in hosts}
     return found | {(host, MODE_PORT): Mode(mode) for host in hosts if host in LOCALHOST}
 
 
-def _hosts(here: Here) -> Sequence[str]:
+def _hosts(here: LocalNode) -> Sequence[str]:
     return (here.ip, *here.machine) if here.ip else ()
 
 

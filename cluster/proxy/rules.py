@@ -18,7 +18,7 @@ from cluster.machinery import addresses, endpoints, ip_families, isolation
 from cluster.machinery.endpoints import Backend, Endpoint, is_ready
 from cluster.machinery.ip_families import IPV4
 from cluster.machinery.meta import Object
-from cluster.proxy.locality import Inside, Locality, Ranges
+from cluster.proxy.locality import InClusterBackends, Locality, Ranges
 
 SERVICE_LABEL = "kubernetes.io/service-name"
 AFFINITY_TIMEOUT_S = 10800.0
@@ -66,7 +66,7 @@ class Rule:
     """Set if the Service keeps clients on their own nodes."""
     sources: tuple[str, ...] = ()
     """The allowed client CIDRs. Empty allows all clients."""
-    inside: Inside | None = None
+    inside: InClusterBackends | None = None
     """For an external address with the `Local` policy: the backends for in-cluster clients, which
     are not limited to this node.
     """
@@ -94,7 +94,7 @@ class Rule:
 
 
 @dataclass(frozen=True)
-class Here:
+class LocalNode:
     """The node that rules are computed for, with its addresses of one IP family.
 
     `ranges` is None if pods have no CIDRs. `beside` names all nodes on the same host, and `machine`
@@ -110,7 +110,9 @@ class Here:
     family: str = IPV4
 
 
-def build(services: Iterable[Object], slices: Iterable[Object], here: Here) -> dict[Frontend, Rule]:
+def build(
+    services: Iterable[Object], slices: Iterable[Object], here: LocalNode
+) -> dict[Frontend, Rule]:
     """Return all rules of a node for one IP family."""
     by_service = defaultdict(list)
     for item in slices:
@@ -144,7 +146,7 @@ def service_of(piece: Object) -> list[str]:
     return [f"{piece['metadata']['namespace']}/{name}"]
 
 
-def of_service(service: Object, slices: Sequence[Object], here: Here) -> dict[Frontend, Rule]:
+def of_service(service: Object, slices: Sequence[Object], here: LocalNode) -> dict[Frontend, Rule]:
     """Return a Service's rules. Frontends without backends reject connections."""
     if not (address := address_of(service, here.family)):
         return {}
@@ -199,7 +201,7 @@ class _OfPort:
     address: str
     port: Object
     found: Sequence[Endpoint]
-    here: Here
+    here: LocalNode
 
     def rules(self) -> dict[Frontend, Rule]:
         spec, here = self.service["spec"], self.here
@@ -251,7 +253,7 @@ class _OfPort:
         here = self.here
         ranges, machine = here.ranges, tuple(filter(None, (*here.machine, here.ip, address)))
         pods = str(ranges.own if own_pods else ranges.all) if ranges else ""
-        return replace(rule, inside=Inside(machine, everywhere.backends, pods))
+        return replace(rule, inside=InClusterBackends(machine, everywhere.backends, pods))
 
     def _near(self) -> Sequence[Endpoint]:
         return by_topology_hints(self.found, self.here.node, self.here.zone)

@@ -25,8 +25,8 @@ from cluster.netfilter import neighbours
 from cluster.proxy import machine_addresses, modes, own_health, rules, service_checks
 from cluster.proxy.health_checks import HealthChecks
 from cluster.proxy.locality import Ranges
-from cluster.proxy.rules import Frontend, Here, OwnedRules, Rule
-from cluster.proxy.service_checks import NOT_PROGRAMMED, Programmed
+from cluster.proxy.rules import Frontend, LocalNode, OwnedRules, Rule
+from cluster.proxy.service_checks import NOT_PROGRAMMED, ServiceRules
 
 log = logging.getLogger(__name__)
 
@@ -69,7 +69,7 @@ class Proxy:
         self._informers: list[Informer] = []
         self._tasks = Tasks()
         self._rules, self._outdated = OwnedRules(), set[str]()
-        self._places: Sequence[Here] = ()
+        self._places: Sequence[LocalNode] = ()
         self._service_problems: dict[str, list[Problem]] = {}
         self._failed: dict[Frontend, OSError] = {}
         self._problem, self._updated_s = "waiting for the API server", 0.0
@@ -165,7 +165,7 @@ class Proxy:
         except OSError as error:
             log.warning("failed to announce IPv6 load balancer addresses: %s", error)
 
-    def _update(self, places: Sequence[Here]) -> None:
+    def _update(self, places: Sequence[LocalNode]) -> None:
         """Recompute the rules of the changed Services, or of all Services if the node changed."""
         outdated, self._outdated = self._outdated, set()
         if places != self._places:
@@ -175,7 +175,7 @@ class Proxy:
             self._checks.replace(_OWN, own)
         for key in outdated:
             service, slices = self._services.get(key), [*self._slices.by_index("service", key)]
-            found = service_checks.program(service, slices, places) if service else Programmed()
+            found = service_checks.program(service, slices, places) if service else ServiceRules()
             self._rules.replace(key, found.rules)
             self._checks.replace(key, found.checks)
             self._problems.replace(key, found.problems)
@@ -187,13 +187,13 @@ class Proxy:
             host_ports |= rules.of_host_ports(self._pods.list(), address)
         self._rules.replace(_PODS, host_ports)
 
-    def _where(self) -> Sequence[Here]:
+    def _where(self) -> Sequence[LocalNode]:
         """Describe the node once per IP family of the cluster."""
         ips, pods, zone = _place(self._nodes.get(self._node_name))
         families = ip_families.of_list(self._settings.pods_cidr) or [IPV4]
         return [self._here(family, ips, pods, zone) for family in families]
 
-    def _here(self, family: str, ips: Sequence[str], pods: Sequence[str], zone: str) -> Here:
+    def _here(self, family: str, ips: Sequence[str], pods: Sequence[str], zone: str) -> LocalNode:
         ip, own = ip_families.first(ips, family), ip_families.first(pods, family)
         ranges = None
         if own and self._settings.pods_cidr:
@@ -202,7 +202,7 @@ class Proxy:
         machine = machine_addresses.table(family) if self._settings.for_machine and ip else ()
         others = tuple(address for address in machine if address != ip)
         beside = tuple(self._settings.beside)
-        return Here(self._node_name, ip, ranges, zone, beside, others, family)
+        return LocalNode(self._node_name, ip, ranges, zone, beside, others, family)
 
     def _frontend_problems(
         self,

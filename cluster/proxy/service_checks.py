@@ -11,7 +11,7 @@ from cluster.machinery.isolation import Problem
 from cluster.machinery.meta import Object
 from cluster.proxy import health_checks, rules
 from cluster.proxy.health_checks import Address, Check
-from cluster.proxy.rules import Frontend, Here, Rule
+from cluster.proxy.rules import Frontend, LocalNode, Rule
 
 FRONTENDS_MAX = 20_000
 """Combinations of address and port in one Service, per IP family."""
@@ -21,7 +21,7 @@ NOT_PROGRAMMED = "FailedToProgram"
 
 
 @dataclass
-class Programmed:
+class ServiceRules:
     """The rules and health checks of one Service on one node."""
 
     rules: dict[Frontend, Rule] = field(default_factory=dict)
@@ -29,20 +29,22 @@ class Programmed:
     problems: list[Problem] = field(default_factory=list)
 
 
-def program(service: Object, slices: Sequence[Object], places: Sequence[Here]) -> Programmed:
+def program(service: Object, slices: Sequence[Object], places: Sequence[LocalNode]) -> ServiceRules:
     """Translate a Service for each IP family of the node. Never raises."""
-    result = Programmed()
+    result = ServiceRules()
     try:
         result.problems += _invalid_ports(slices)
         for here in places:
             _add_family(result, service, slices, here)
     except Exception as error:  # One unforeseen object must not stop the updates of all Services.
         message = f"failed to translate the Service into proxy rules: {error!r}; check its spec"
-        return Programmed(problems=[Problem(service, NOT_PROGRAMMED, message)])
+        return ServiceRules(problems=[Problem(service, NOT_PROGRAMMED, message)])
     return result
 
 
-def _add_family(result: Programmed, service: Object, slices: Sequence[Object], here: Here) -> None:
+def _add_family(
+    result: ServiceRules, service: Object, slices: Sequence[Object], here: LocalNode
+) -> None:
     if not rules.address_of(service, here.family):
         return
     if excess := _excess(service, slices, here.family):
@@ -88,7 +90,7 @@ def _excess(service: Object, slices: Sequence[Object], family: str) -> str:
     return ""
 
 
-def _unusable(external_ip: str, here: Here) -> str:
+def _unusable(external_ip: str, here: LocalNode) -> str:
     """The first address in a node's pod range is the node's own, and is a valid external IP."""
     address, ranges = ip_address(external_ip), here.ranges
     if address.is_multicast:

@@ -23,7 +23,7 @@ from cluster.scheduler.framework.gang import schedule_group
 from cluster.scheduler.framework.plugin import Nomination
 from cluster.scheduler.metrics import Metrics
 from cluster.scheduler.model.pod_info import PodInfo
-from cluster.scheduler.queue.queue import Waiting
+from cluster.scheduler.queue.queue import QueuedPod
 
 log = logging.getLogger(__name__)
 
@@ -50,7 +50,7 @@ class Attempts:
         self._extenders = extenders
         self.metrics = Metrics()
 
-    def begin(self, waiting: Waiting) -> Work:
+    def begin(self, waiting: QueuedPod) -> Work:
         """Decide where a queued pod goes, and return the work that binds it. Never raises."""
         pod, since_s = waiting.pod, self._clock.now()
         cycle = self._cycles[pod.scheduler_name]
@@ -74,7 +74,7 @@ class Attempts:
 
     # Groups
 
-    def _members(self, waiting: Waiting, cycle: Cycle) -> list[Waiting]:
+    def _members(self, waiting: QueuedPod, cycle: Cycle) -> list[QueuedPod]:
         """Return the queued pods of this pod's group, starting with the pod itself."""
         members, queue = [waiting], self._state.queue
         for pod in queue.pods():
@@ -90,7 +90,7 @@ class Attempts:
     # Extenders
 
     async def _extended(
-        self, waiting: Waiting, cycle: Cycle, extenders: Sequence[Extender], since_s: float
+        self, waiting: QueuedPod, cycle: Cycle, extenders: Sequence[Extender], since_s: float
     ) -> None:
         try:
             decision = await extender_scheduling.decide(waiting.pod, cycle, extenders)
@@ -103,7 +103,7 @@ class Attempts:
     # Acting on a decision
 
     def _settle(
-        self, waiting: Waiting, decision: Decision, since_s: float, binds: Extender | None = None
+        self, waiting: QueuedPod, decision: Decision, since_s: float, binds: Extender | None = None
     ) -> Work:
         pod = waiting.pod
         if not decision.node:
@@ -127,7 +127,9 @@ class Attempts:
         elif not nomination.keeps:
             self._state.nominations.remove(pod.uid)
 
-    async def _bind(self, binding: Binding, refused: str, waiting: Waiting, since_s: float) -> None:
+    async def _bind(
+        self, binding: Binding, refused: str, waiting: QueuedPod, since_s: float
+    ) -> None:
         pod = waiting.pod
         reason = refused or await binding.finish()
         result = "error" if reason else "scheduled"
@@ -137,7 +139,7 @@ class Attempts:
         elif not binding.is_overtaken:
             await self._tell(pod, reason, "SchedulerError")
 
-    async def _broken(self, waiting: Waiting, message: str, since_s: float) -> None:
+    async def _broken(self, waiting: QueuedPod, message: str, since_s: float) -> None:
         self.metrics.attempted("error", waiting.pod.scheduler_name, self._since(since_s))
         self._state.queue.retry(waiting)
         await self._tell(waiting.pod, message, "SchedulerError")

@@ -13,7 +13,7 @@ from cluster.scheduler.extenders import Extender
 from cluster.scheduler.framework.effects import Handle, Unbindable
 from cluster.scheduler.framework.profile import Profile
 from cluster.scheduler.model.pod_info import PodInfo
-from cluster.scheduler.queue.queue import Waiting
+from cluster.scheduler.queue.queue import QueuedPod
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ class Binding:
         handle: Handle,
         state: ClusterState,
         profile: Profile,
-        waiting: Waiting,
+        waiting: QueuedPod,
         node: str,
         extender: Extender | None = None,
     ) -> None:

@@ -21,7 +21,7 @@ from cluster.scheduler.extenders import Extender
 from cluster.scheduler.framework.cycle import Cycle
 from cluster.scheduler.framework.effects import Handle
 from cluster.scheduler.plugins.profiles import Settings
-from cluster.scheduler.queue.queue import Waiting
+from cluster.scheduler.queue.queue import QueuedPod
 
 DEVICES = "/apis/resource.k8s.io/v1"
 
@@ -134,7 +134,7 @@ class Term:
 
     async def _schedule_for_ever(self) -> None:
         while True:
-            waiting: Waiting | None = await self._queue.pop()
+            waiting: QueuedPod | None = await self._queue.pop()
             end_s = self._seams.clock.now() + self.slice_s
             while waiting is not None:
                 await self._slots.acquire()

@@ -128,7 +128,7 @@ async def evaluate(work: Callable[[], T]) -> T:
     return await in_thread(work)
 
 
-class Deferred(Generic[T]):
+class LazyValue(Generic[T]):
     """A value that is computed on first use. Concurrent callers share the computation."""
 
     def __init__(self, work: Callable[[], T], *, large: bool = True) -> None:

@@ -13,7 +13,7 @@ from actors.tasks import Tasks, wait_for
 from cluster.chaos import progress
 from cluster.chaos.history import Call
 from cluster.chaos.runs import Run
-from cluster.chaos.verdict import Observed, Row
+from cluster.chaos.verdict import Observations, Row
 from cluster.client import Client, ClientConfig, ClientError, Informer
 from cluster.machinery.status import ApiError
 from cluster.stress import verdict
@@ -35,7 +35,7 @@ class Workload(Protocol):
         """Raises Aborted, ValueError for a template, or the error of an untimed request."""
         ...
 
-    def judge(self, seen: Observed, session: Session) -> Row: ...
+    def judge(self, seen: Observations, session: Session) -> Row: ...
 
 
 async def run(
@@ -44,7 +44,7 @@ async def run(
     """Return the result, also if the task is cancelled. The caller removes the run's objects."""
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
-    session, tasks, seen = Session(client, run_id), Tasks(), Observed(time.monotonic())
+    session, tasks, seen = Session(client, run_id), Tasks(), Observations(time.monotonic())
     informer = Informer(
         client, "pods", label_selector=session.selector, reduce=essentials, compact=True
     )

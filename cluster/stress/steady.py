@@ -11,7 +11,7 @@ from actors import control
 from actors.errors import ActorError
 from actors.tasks import Tasks, end
 from cluster.chaos.history import Call
-from cluster.chaos.verdict import Observed, Row
+from cluster.chaos.verdict import Observations, Row
 from cluster.client.paths import resource_of
 from cluster.stress import faults, remote_watchers, verdict
 from cluster.stress.load import NAMESPACE, SET_LABEL, Plan, Population
@@ -100,7 +100,7 @@ class SteadyLoad:
                 return left
             await asyncio.sleep(POLL_S)
 
-    def judge(self, seen: Observed, session: Session) -> Row:
+    def judge(self, seen: Observations, session: Session) -> Row:
         found, plan = self.findings, self._plan
         calls = {population.spec.name: population.calls for population in self._populations}
         for spec in self._sets:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.chaos.history import WRITES, Call
-from cluster.chaos.verdict import Observed, Row, decide, objective, percentile, timeline
+from cluster.chaos.verdict import Observations, Row, decide, objective, percentile, timeline
 from cluster.stress import pod_tracker
 from cluster.stress.pod_tracker import READY, PodTimes
 from cluster.stress.profile import POD_START, PODS, ObjectSet
@@ -78,7 +78,7 @@ def failed(calls: Sequence[Call]) -> list[Call]:
     return [call for call in calls if call.outcome in ("failed", "unknown")]
 
 
-def judge(seen: Observed, found: Findings, failed_percent: float) -> Row:
+def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
     """Return a result in the form of `chaos.verdict.judge`."""
     broken = [
         f"{row['name']}: {row['measured']:g} s (limit: {row['limit']:g} s)"
@@ -108,7 +108,7 @@ def cards(result: Row) -> list[tuple[str, str, str]]:
     return [card for card in CARDS if result["figures"].get(card[0]) is not None]
 
 
-def _figures(seen: Observed, found: Findings) -> Row:
+def _figures(seen: Observations, found: Findings) -> Row:
     steady_s = seen.ended_s if found.steady_s is None else found.steady_s
     calls = [call for call in seen.calls if call.invoked_s >= steady_s and call.outcome == "ok"]
 

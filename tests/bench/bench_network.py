@@ -28,7 +28,7 @@ from patience import eventually
 
 from actors.seams import system_seams
 from cluster.proxy import modes, rules
-from cluster.proxy.rules import Here, OwnedRules
+from cluster.proxy.rules import LocalNode, OwnedRules
 
 SERVICE = "10.17.0.5"
 PEERS = ("a direct connection", "HAProxy")
@@ -52,7 +52,7 @@ def changes(lab: Lab, mode: str, count: int, times: int) -> None:
     """Measure the time from a Service's endpoint change until the kernel has applied it."""
     settings = modes.Settings(4096, table(NODES[0]), pod_range(NODES[0]), (), PODS, True)
     proxy, owned = modes.create(mode, system_seams(), settings), OwnedRules()
-    here = Here(NODES[0], "10.16.1.1")
+    here = LocalNode(NODES[0], "10.16.1.1")
 
     def put(number: int, port: int) -> None:
         wanted = service(f"10.17.{number // 250 + 1}.{number % 250 + 1}")

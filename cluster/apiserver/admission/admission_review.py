@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import request_of
-from cluster.apiserver.admission.versions import Shown
+from cluster.apiserver.admission.versions import ConvertedWrite
 from cluster.machinery import status
 from cluster.machinery.codec import json_codec, special
 from cluster.machinery.errors import BadRequest
@@ -17,12 +17,12 @@ from cluster.machinery.meta import Object
 API_VERSION, KIND = "admission.k8s.io/v1", "AdmissionReview"
 
 
-class BadAnswer(Exception):
+class InvalidResponse(Exception):
     """A webhook's response is invalid. The message is shown to the user."""
 
 
 @dataclass(frozen=True)
-class Answer:
+class AdmissionResponse:
     """A webhook's response. `status` is a Status or None, and `patch` a JSON patch."""
 
     allowed: bool
@@ -32,7 +32,7 @@ class Answer:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def request(review: Review, shown: Shown, uid: str) -> Object:
+def request(review: Review, shown: ConvertedWrite, uid: str) -> Object:
     """Build the AdmissionReview in the version that a webhook asked for."""
     asked = {
         "uid": uid,
@@ -43,21 +43,21 @@ def request(review: Review, shown: Shown, uid: str) -> Object:
     return {"kind": KIND, "apiVersion": API_VERSION, "request": asked}
 
 
-def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> Answer:
-    """Parse a webhook's response. Raises BadAnswer."""
+def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> AdmissionResponse:
+    """Parse a webhook's response. Raises InvalidResponse."""
     kind = (answer.get("apiVersion"), answer.get("kind"))
     if kind != (API_VERSION, KIND):
-        raise BadAnswer(
+        raise InvalidResponse(
             f"expected webhook response of admission.k8s.io/v1, Kind={KIND}, got "
             f"{kind[0] or ''}, Kind={kind[1] or ''}"
         )
     response = answer.get("response")
     if not isinstance(response, dict):
-        raise BadAnswer("webhook response was absent")
+        raise InvalidResponse("webhook response was absent")
     if response.get("uid") != uid:
-        raise BadAnswer(f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
+        raise InvalidResponse(f'expected response.uid="{uid}", got "{response.get("uid", "")}"')
     patch = _patch(response) if may_patch and response.get("patch") else []
-    return Answer(
+    return AdmissionResponse(
         response.get("allowed") is True,
         response.get("status"),
         patch,
@@ -69,17 +69,17 @@ def read(answer: Mapping[str, Any], uid: str, *, may_patch: bool) -> Answer:
 def _patch(response: Mapping[str, Any]) -> list[Object]:
     type_ = response.get("patchType")
     if not type_:
-        raise BadAnswer("webhook returned response.patch but not response.patchType")
+        raise InvalidResponse("webhook returned response.patch but not response.patchType")
     if type_ != "JSONPatch":
-        raise BadAnswer(f'webhook returned invalid response.patchType of "{type_}"')
+        raise InvalidResponse(f'webhook returned invalid response.patchType of "{type_}"')
     try:
         patch = json_codec.decode_any(special.base64_bytes(str(response["patch"])))
     except BadRequest as error:
-        raise BadAnswer(f"webhook returned an unreadable patch: {error}") from error
+        raise InvalidResponse(f"webhook returned an unreadable patch: {error}") from error
     if patch is None:
         return []
     if not isinstance(patch, list):
-        raise BadAnswer("webhook returned a patch that is no list of operations")
+        raise InvalidResponse("webhook returned a patch that is no list of operations")
     return patch
 
 

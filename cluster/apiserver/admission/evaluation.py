@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.apiserver.admission.chain import Review
-from cluster.apiserver.admission.versions import Shown
+from cluster.apiserver.admission.versions import ConvertedWrite
 from cluster.apiserver.authn import account_users
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz import selecting
@@ -66,7 +66,7 @@ def compiled(
     return Expression(source, program)
 
 
-class _Shared(Lazy):
+class _CachedVariable(Lazy):
     """A lazy variable that caches its value for later expressions."""
 
     __slots__ = ("_name", "_variables")
@@ -108,11 +108,15 @@ class Evaluation:
     """The variables of one write, and the cached decisions of the authorizer."""
 
     def __init__(
-        self, review: Review, authorizer: Authorizer, shown: Shown | None = None, **more: Any
+        self,
+        review: Review,
+        authorizer: Authorizer,
+        shown: ConvertedWrite | None = None,
+        **more: Any,
     ) -> None:
         """`shown` is the write converted to another version."""
         self._review, self._authorizer = review, authorizer
-        shown = shown or Shown(review.resource, review.new, review.old)
+        shown = shown or ConvertedWrite(review.resource, review.new, review.old)
         self._answers: dict[asking.Query, asking.Decision] = {}
         own = asking.Query(
             group=review.resource.group,
@@ -134,7 +138,7 @@ class Evaluation:
         """Define a policy's variables. Each is evaluated once, on first use."""
         for name, expression in variables:
             if expression.program is not None:
-                self.variables[name] = _Shared(expression.program, name, self.variables)
+                self.variables[name] = _CachedVariable(expression.program, name, self.variables)
 
     async def value(self, expression: Expression, budget: Meter) -> Any:
         """Evaluate an expression, again after each new authorizer check. Raises CelError."""

@@ -12,7 +12,7 @@ from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import POLICY_BUDGET, Evaluation, Expression
 from cluster.apiserver.admission.policies import AnyPolicy, Binding, Misconfigured, Parts
 from cluster.apiserver.admission.registered import Registered
-from cluster.apiserver.admission.versions import Shown
+from cluster.apiserver.admission.versions import ConvertedWrite
 from cluster.machinery import apply, status
 from cluster.machinery.apply import Writer
 from cluster.machinery.cel import CelError, Meter, types
@@ -135,7 +135,9 @@ class MutatingPolicies:
             raise status.forbidden(review.resource, review.name, text) from error
         return changed
 
-    async def _mutate(self, policy: Policy, review: Review, shown: Shown, params: Any) -> bool:
+    async def _mutate(
+        self, policy: Policy, review: Review, shown: ConvertedWrite, params: Any
+    ) -> bool:
         assert review.new is not None
         assert shown.new is not None
         namespace = await self._versions.namespace_of(review)
@@ -156,7 +158,9 @@ class MutatingPolicies:
         review.new.update(now)
         return True
 
-    def _patched(self, kind: str, value: Any, obj: Object, shown: Shown, review: Review) -> Object:
+    def _patched(
+        self, kind: str, value: Any, obj: Object, shown: ConvertedWrite, review: Review
+    ) -> Object:
         form, versions = self._served(shown.form)
         if kind == "JSONPatch":
             new = json_patch.apply(obj, [dict(_plain(each)) for each in value])

@@ -25,7 +25,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 from cluster.storage import offload
 from cluster.storage.cache import ResourceCache
-from cluster.storage.offload import Deferred
+from cluster.storage.offload import LazyValue
 
 EVERYTHING = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
 TEXT, TEXT_OR_NULL = (types.STRING,), (types.STRING, types.NULL)
@@ -99,7 +99,7 @@ class LazyPolicy(Generic[P]):
         self.matcher = matching.matcher(constraints, "resourceRules", "excludeResourceRules")
         self.reinvokes: bool = spec.get("reinvocationPolicy") == "IfNeeded"
         large = len(json_codec.encode(spec)) > INLINE_BYTES
-        self.compiled = Deferred(partial(compile_, obj), large=large)
+        self.compiled = LazyValue(partial(compile_, obj), large=large)
 
 
 def policy(obj: Object) -> Policy:

@@ -10,7 +10,7 @@ from cluster.machinery.codec import json_codec
 
 
 @dataclass
-class Invoked:
+class ReinvocationState:
     """For one write and plugin: who may be reinvoked, who must be, and the last output."""
 
     before: dict[Hashable, None] = field(default_factory=dict)
@@ -33,9 +33,9 @@ class Invoked:
         self.output = _text(review)
 
 
-def begin(review: Review, plugin: str) -> Invoked:
+def begin(review: Review, plugin: str) -> ReinvocationState:
     """Start a plugin's round. If others have changed the object since, reinvoke all."""
-    invoked: Invoked = review.rounds.kept.setdefault(plugin, Invoked())
+    invoked: ReinvocationState = review.rounds.kept.setdefault(plugin, ReinvocationState())
     if review.rounds.second and _text(review) != invoked.output:
         invoked.again.update(invoked.before)
     return invoked

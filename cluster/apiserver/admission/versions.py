@@ -18,7 +18,7 @@ CONVERTED = ("", "status")
 
 
 @dataclass(frozen=True)
-class Shown:
+class ConvertedWrite:
     """A write converted to the resource version `form`."""
 
     form: Resource
@@ -63,12 +63,12 @@ class Versions:
             return None
         return await self.find_namespace(review.namespace)
 
-    async def shown(self, review: Review, form: Resource) -> Shown:
+    async def shown(self, review: Review, form: Resource) -> ConvertedWrite:
         """Convert a write. Raises a 500 if a conversion webhook fails."""
         if form == review.resource or review.subresource not in CONVERTED:
-            return Shown(form, review.new, review.old)
+            return ConvertedWrite(form, review.new, review.old)
         new, old = [await self.converted(obj, form) for obj in (review.new, review.old)]
-        return Shown(form, new, old)
+        return ConvertedWrite(form, new, old)
 
     async def converted(self, obj: Object | None, form: Resource) -> Object | None:
         """Convert an object to another version of its resource."""

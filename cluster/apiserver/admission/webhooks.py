@@ -11,13 +11,13 @@ from typing import Any, TypeVar
 
 from actors.seams import Seams
 from cluster.apiserver.admission import admission_review, evaluation, matching, reinvocation
-from cluster.apiserver.admission.admission_review import Answer, BadAnswer
+from cluster.apiserver.admission.admission_review import AdmissionResponse, InvalidResponse
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import Conditions, Evaluation
 from cluster.apiserver.admission.matching import Matcher
 from cluster.apiserver.admission.registered import Registered
-from cluster.apiserver.admission.reinvocation import Invoked
-from cluster.apiserver.admission.versions import CONVERTED, Shown, Versions
+from cluster.apiserver.admission.reinvocation import ReinvocationState
+from cluster.apiserver.admission.versions import CONVERTED, ConvertedWrite, Versions
 from cluster.apiserver.authz.attributes import Authorizer
 from cluster.apiserver.webhooks import WebhookClient, WebhookError
 from cluster.machinery import status
@@ -29,7 +29,7 @@ from cluster.machinery.meta import Object
 from cluster.machinery.patch import json_patch
 from cluster.machinery.resources import Resource
 from cluster.storage.cache import ResourceCache
-from cluster.storage.offload import Deferred
+from cluster.storage.offload import LazyValue
 
 T = TypeVar("T")
 FindForm = Callable[[Resource], Kind | None]
@@ -47,7 +47,7 @@ class Hook:
     index: int
     raw: Mapping[str, Any]
     matcher: Matcher
-    conditions: Deferred[Conditions]
+    conditions: LazyValue[Conditions]
     """Compiled for the first write that the matcher selects."""
 
     @property
@@ -60,9 +60,9 @@ class Hook:
         return bool(self.raw.get("failurePolicy", "Fail") != "Ignore")
 
 
-def _conditions(raw: Mapping[str, Any]) -> Deferred[Conditions]:
+def _conditions(raw: Mapping[str, Any]) -> LazyValue[Conditions]:
     large = bool(raw.get("matchConditions"))
-    return Deferred(partial(evaluation.conditions, raw), large=large)
+    return LazyValue(partial(evaluation.conditions, raw), large=large)
 
 
 def hooks(configuration: Object) -> Sequence[Hook]:
@@ -90,7 +90,7 @@ class Caller:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
 
-    async def wanted(self, hook: Hook, review: Review) -> Shown | None:
+    async def wanted(self, hook: Hook, review: Review) -> ConvertedWrite | None:
         """Return the write in the version to send, or None if the webhook does not match."""
         versions = self._parts.versions
         form = await hook.matcher.match(review, versions)
@@ -117,7 +117,9 @@ class Caller:
         finally:
             review.waits_s.append(clock.now() - began_s)
 
-    async def ask(self, hook: Hook, review: Review, shown: Shown, mutating: bool) -> Answer:
+    async def ask(
+        self, hook: Hook, review: Review, shown: ConvertedWrite, mutating: bool
+    ) -> AdmissionResponse:
         """Call a webhook and return its response. Raises ApiError if it denies or fails.
 
         A failure with failurePolicy Ignore counts as allowed.
@@ -127,7 +129,7 @@ class Caller:
             raise status.bad_request(text)
         try:
             answer = await self._call(hook, review, shown, mutating)
-        except (WebhookError, BadAnswer) as error:
+        except (WebhookError, InvalidResponse) as error:
             return self._failed(hook, review, str(error), mutating)
         for warning in answer.warnings:
             review.warn(warning)
@@ -137,7 +139,9 @@ class Caller:
             raise admission_review.refusal(hook.name, answer.status)
         return answer
 
-    async def _call(self, hook: Hook, review: Review, shown: Shown, mutating: bool) -> Answer:
+    async def _call(
+        self, hook: Hook, review: Review, shown: ConvertedWrite, mutating: bool
+    ) -> AdmissionResponse:
         uid = str(uuid.UUID(int=self._parts.seams.randomness.getrandbits(128), version=4))
         body = admission_review.request(review, shown, uid)
         timeout_s = float(hook.raw.get("timeoutSeconds") or DEFAULT_TIMEOUT_S)
@@ -147,17 +151,17 @@ class Caller:
             raise WebhookError(f"failed to call webhook: {error}") from error
         try:
             return admission_review.read(answer, uid, may_patch=mutating)
-        except BadAnswer as error:
+        except InvalidResponse as error:
             text = f"received invalid webhook response: {error}"
-            raise BadAnswer(text) from error
+            raise InvalidResponse(text) from error
 
-    def _failed(self, hook: Hook, review: Review, why: str, mutating: bool) -> Answer:
+    def _failed(self, hook: Hook, review: Review, why: str, mutating: bool) -> AdmissionResponse:
         if hook.fails:
             raise status.internal_error(f'failed calling webhook "{hook.name}": {why}')
         kind = MUTATING if mutating else VALIDATING
         place = f"round_{int(review.rounds.second)}_index_{hook.index}"
         review.annotations[f"failed-open.{kind}/{place}"] = hook.name
-        return Answer(allowed=True)
+        return AdmissionResponse(allowed=True)
 
 
 class ValidatingWebhooks:
@@ -203,7 +207,7 @@ class MutatingWebhooks:
                 await self._invoke(hook, review, invoked)
         invoked.end(review)
 
-    async def _invoke(self, hook: Hook, review: Review, invoked: Invoked) -> None:
+    async def _invoke(self, hook: Hook, review: Review, invoked: ReinvocationState) -> None:
         key = (hook.configuration, hook.index)
         if invoked.skips(review, key):
             return
@@ -217,7 +221,9 @@ class MutatingWebhooks:
         needed = hook.raw.get("reinvocationPolicy") == "IfNeeded"
         invoked.note(review, key, changed=changed, if_needed=needed)
 
-    async def _change(self, hook: Hook, review: Review, shown: Shown, patch: list[Object]) -> bool:
+    async def _change(
+        self, hook: Hook, review: Review, shown: ConvertedWrite, patch: list[Object]
+    ) -> bool:
         """Apply a patch to the object, and return whether it changed."""
         if review.new is None:
             return False

@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.aggregation.autoregister import Autoregister
-from cluster.apiserver.aggregation.keeper import Keeper
+from cluster.apiserver.aggregation.keeper import AvailabilityChecker
 from cluster.apiserver.aggregation.peers import Peers
 from cluster.apiserver.aggregation.proxy import Proxy
-from cluster.apiserver.aggregation.registered import Registered
+from cluster.apiserver.aggregation.registered import ApiServiceIndex
 from cluster.apiserver.aggregation.schemas import V3, RemoteSchemas
 from cluster.apiserver.aggregation.services import SERVICES, Services
 from cluster.apiserver.authn.user import User
@@ -40,9 +40,9 @@ class Aggregation:
         """`identity` holds the front proxy's certificate files (`cert`, `key`), or is empty."""
         served = catalogue.served[KEY]
         slices = catalogue.served[SLICES].registry.cache
-        self._registered = Registered(served.registry.cache)
+        self._registered = ApiServiceIndex(served.registry.cache)
         self._peers = Peers(seams, Services(lookup, slices, seams.randomness), identity)
-        self._keeper = Keeper(seams, served, self._registered, self._peers)
+        self._keeper = AvailabilityChecker(seams, served, self._registered, self._peers)
         self._autoregister = Autoregister(seams, catalogue, served, feed)
         self._proxy = Proxy(self._peers)
         self.schemas = RemoteSchemas(seams, self._registered, self._peers)

@@ -18,7 +18,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
-from cluster.apiserver.aggregation.registered import Registered
+from cluster.apiserver.aggregation.registered import ApiServiceIndex
 from cluster.apiserver.aggregation.services import Unresolved
 from cluster.apiserver.discovery import converted
 from cluster.apiserver.proxying.answers import BackendError
@@ -44,7 +44,7 @@ SETTLE_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class RemoteDiscovery:
     """The resources of a remote version, in the aggregated discovery format."""
 
     service: ApiService
@@ -52,11 +52,11 @@ class Found:
     fresh: bool
 
 
-class Keeper:
+class AvailabilityChecker:
     """Runs one task per remote APIService. `generation` changes with what they serve."""
 
     def __init__(
-        self, seams: Seams, served: ServedResource, registered: Registered, peers: Peers
+        self, seams: Seams, served: ServedResource, registered: ApiServiceIndex, peers: Peers
     ) -> None:
         """`served` is the APIService resource."""
         self._seams, self._registry = seams, served.registry
@@ -64,7 +64,7 @@ class Keeper:
         self._changed = asyncio.Event()
         self._tasks = Tasks(seams.clock)
         self._followed: dict[str, tuple[asyncio.Task[None], asyncio.Event, object]] = {}
-        self._found: dict[str, Found] = {}
+        self._found: dict[str, RemoteDiscovery] = {}
         self.generation = 0
         self.lost: Counter[tuple[str, str]] = Counter()
         """How often an APIService became unavailable, by name and reason."""
@@ -79,11 +79,11 @@ class Keeper:
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    def found(self, service: ApiService) -> Found:
+    def found(self, service: ApiService) -> RemoteDiscovery:
         """Return an APIService's resources, which are empty until its server has responded."""
         known = self._found.get(service.name)
         if known is None or known.service.uid != service.uid:
-            return Found(service, {"version": service.version, "resources": []}, False)
+            return RemoteDiscovery(service, {"version": service.version, "resources": []}, False)
         return known
 
     # -- which there are -----------------------------------------------------------------------
@@ -149,13 +149,13 @@ class Keeper:
         """Check a server, record and write the result, and return whether it is available."""
         entry, condition = await self._ask(service)
         if entry is not None:
-            self._note(Found(service, entry, True))
+            self._note(RemoteDiscovery(service, entry, True))
         elif service.name in self._found:
             self._note(replace(self._found[service.name], fresh=False))
         await self._write(service, condition)
         return entry is not None
 
-    def _note(self, found: Found) -> None:
+    def _note(self, found: RemoteDiscovery) -> None:
         known = self._found.get(found.service.name)
         same = known is not None and (known.entry, known.fresh) == (found.entry, found.fresh)
         self._found[found.service.name] = found

@@ -11,7 +11,7 @@ from cluster.storage.cache import ResourceCache
 from cluster.storage.entry import Entry
 
 
-class Registered:
+class ApiServiceIndex:
     """Tracks the cache. `generation` changes whenever an APIService does."""
 
     def __init__(self, cache: ResourceCache) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 from actors.seams import Seams
 from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
-from cluster.apiserver.aggregation.registered import Registered
+from cluster.apiserver.aggregation.registered import ApiServiceIndex
 from cluster.apiserver.aggregation.services import Unresolved
 from cluster.apiserver.proxying.answers import BackendError
 from cluster.machinery import openapi
@@ -40,7 +40,7 @@ class _Server:
 class RemoteSchemas:
     """The documents by backing Service. `generation` changes when any of them does."""
 
-    def __init__(self, seams: Seams, registered: Registered, peers: Peers) -> None:
+    def __init__(self, seams: Seams, registered: ApiServiceIndex, peers: Peers) -> None:
         self._seams, self._registered, self._peers = seams, registered, peers
         self._servers: dict[object, _Server] = {}
         self.generation = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 
-from cluster.apiserver.authn.user import Identified, InvalidToken, TokenAuthenticator, User
+from cluster.apiserver.authn.user import InvalidToken, TokenAuthenticator, TokenIdentity, User
 from cluster.http.messages import Request
 from cluster.machinery import status
 
@@ -20,7 +20,7 @@ class TokenChain:
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Identify a token, or return None if it is unknown. Raises InvalidToken."""
         problems: list[str] = []
         for authenticator in self._authenticators:

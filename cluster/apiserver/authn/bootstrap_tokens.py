@@ -8,7 +8,7 @@ import re
 from typing import Any
 
 from actors.seams.clock import Clock
-from cluster.apiserver.authn.user import Identified, InvalidToken, User
+from cluster.apiserver.authn.user import InvalidToken, TokenIdentity, User
 from cluster.apiserver.lookup import Lookup
 from cluster.machinery import meta
 
@@ -24,7 +24,7 @@ class BootstrapTokens:
     def __init__(self, lookup: Lookup, clock: Clock) -> None:
         self._lookup, self._clock = lookup, clock
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         match = TOKEN.fullmatch(token)
         if match is None:
             return None
@@ -44,7 +44,7 @@ class BootstrapTokens:
         groups = [g.strip() for g in data.get("auth-extra-groups", "").split(",") if g.strip()]
         if not all(GROUP.fullmatch(group) for group in groups):
             raise InvalidToken(f"secret {name} has an invalid group")
-        return Identified(User(f"system:bootstrap:{id_}", (DEFAULT_GROUP, *groups)))
+        return TokenIdentity(User(f"system:bootstrap:{id_}", (DEFAULT_GROUP, *groups)))
 
     def _refuse_expired(self, expiration: str) -> None:
         if not expiration:

@@ -13,7 +13,7 @@ from typing import Any
 
 from actors.seams import Seams
 from cluster.apiserver.authn.oidc import JwtIssuer
-from cluster.apiserver.authn.user import Identified
+from cluster.apiserver.authn.user import TokenIdentity
 from cluster.apiserver.settings import ApiServerSettings
 from cluster.machinery import config_files
 from cluster.machinery.config_files import strings
@@ -111,7 +111,7 @@ def of_flags(config: Object) -> Object:
     }
 
 
-class Configured:
+class AuthenticationState:
     """The current issuers and anonymous settings, which are replaced when the file changes."""
 
     def __init__(self, seams: Seams, settings: ApiServerSettings, own: str) -> None:
@@ -136,7 +136,7 @@ class Configured:
     def _take(self, found: Authentication) -> None:
         self.issuers, self.anonymous = found.issuers, found.anonymous or self._usual
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Verify a token with the issuer that it names."""
         for issuer in self.issuers:
             found = await issuer.check(token, audiences)

@@ -8,7 +8,13 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from actors import prometheus
-from cluster.apiserver.authn.impersonation_modes import MODES, Mode, Needed, completed, needed
+from cluster.apiserver.authn.impersonation_modes import (
+    MODES,
+    Mode,
+    RequiredPermissions,
+    completed,
+    needed,
+)
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz.attributes import Attributes, Authorizer, refusal
 from cluster.http.messages import Request
@@ -20,7 +26,7 @@ EXTRA = "impersonate-extra-"
 REMEMBERED = 4096
 
 
-class Impersonated(NamedTuple):
+class ImpersonatedUser(NamedTuple):
     """The impersonated user. `constraint` is the authorizing verb unless it is `impersonate`."""
 
     user: User
@@ -44,7 +50,7 @@ class Impersonation:
         self._last: dict[str, Mode] = {}
         self._attempts: Counter[tuple[str, str]] = Counter()
 
-    async def of(self, request: Request, asked: Attributes) -> Impersonated:
+    async def of(self, request: Request, asked: Attributes) -> ImpersonatedUser:
         """Return the user to act as. Raises a 403, or a 400 for incomplete headers."""
         user = _asked(request)
         refused: ApiError | None = None
@@ -56,7 +62,7 @@ class Impersonation:
                 continue
             self._remember(asked.user, mode)
             _take(request)
-            return Impersonated(completed(mode, user), mode.verb if mode.name else "")
+            return ImpersonatedUser(completed(mode, user), mode.verb if mode.name else "")
         self._attempts["", "denied"] += 1
         assert refused is not None, "the last mode applies to every user"
         raise refused
@@ -72,7 +78,7 @@ class Impersonation:
             self._last.clear()
         self._last[user.name] = mode
 
-    async def _allow(self, parts: Iterator[Needed]) -> None:
+    async def _allow(self, parts: Iterator[RequiredPermissions]) -> None:
         for part in parts:
             whole = part.whole
             if whole is not None and (await self._authorizer.decide(whole)).allowed:

@@ -41,7 +41,7 @@ class Mode(NamedTuple):
         return f"impersonate:{self.name}" if self.name else "impersonate"
 
 
-class Needed(NamedTuple):
+class RequiredPermissions(NamedTuple):
     """The required permissions: all of `each`, or `whole` alone."""
 
     each: tuple[Attributes, ...]
@@ -75,7 +75,7 @@ MODES = (
 )
 
 
-def needed(mode: Mode, asked: Attributes, wanted: User) -> Iterator[Needed]:
+def needed(mode: Mode, asked: Attributes, wanted: User) -> Iterator[RequiredPermissions]:
     """Yield the permissions needed to make `asked` as `wanted`. Raises ApiError if forbidden."""
     user = asked.user
     if mode.name == "associated-node":
@@ -83,13 +83,13 @@ def needed(mode: Mode, asked: Attributes, wanted: User) -> Iterator[Needed]:
         user = user._replace(extra=((KEYS, keys),))
     if mode.name:
         on = f"impersonate-on:{mode.name}:{asked.verb}"
-        yield Needed((asked._replace(user=user, verb=on),))
+        yield RequiredPermissions((asked._replace(user=user, verb=on),))
     group = AUTHENTICATION_GROUP if mode.name else ""
     may = Attributes(user, mode.verb, group=group, version="v1")
-    yield Needed((_name(mode, may, wanted.name),))
+    yield RequiredPermissions((_name(mode, may, wanted.name),))
     if wanted.uid:
         uids = may._replace(group=AUTHENTICATION_GROUP, resource="uids")
-        yield Needed((uids._replace(name=wanted.uid),))
+        yield RequiredPermissions((uids._replace(name=wanted.uid),))
     yield _groups(mode, may._replace(resource="groups"), wanted)
     yield _extra(mode, may._replace(group=AUTHENTICATION_GROUP, resource="userextras"), wanted)
 
@@ -104,17 +104,17 @@ def _name(mode: Mode, may: Attributes, name: str) -> Attributes:
     return may._replace(resource="users", name=name)
 
 
-def _groups(mode: Mode, may: Attributes, wanted: User) -> Needed:
+def _groups(mode: Mode, may: Attributes, wanted: User) -> RequiredPermissions:
     for group in ("", MASTERS) if mode.name else ():
         if group in wanted.groups:
             what = f"the {group} group" if group else "the empty string group"
             raise refusal(may._replace(name=group), f"impersonating {what} is not allowed")
     each = tuple(may._replace(name=group) for group in wanted.groups)
     whole = may._replace(name="*") if mode.name and len(each) >= MANY else None
-    return Needed(each, whole)
+    return RequiredPermissions(each, whole)
 
 
-def _extra(mode: Mode, may: Attributes, wanted: User) -> Needed:
+def _extra(mode: Mode, may: Attributes, wanted: User) -> RequiredPermissions:
     if mode.name and (text := _why_no_extra(wanted)):
         raise refusal(may, text)
     each = tuple(
@@ -123,7 +123,7 @@ def _extra(mode: Mode, may: Attributes, wanted: User) -> Needed:
         for value in values
     )
     whole = may._replace(subresource="*", name="*") if mode.name and len(each) >= MANY else None
-    return Needed(each, whole)
+    return RequiredPermissions(each, whole)
 
 
 def _why_no_extra(wanted: User) -> str:

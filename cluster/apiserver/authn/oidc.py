@@ -10,7 +10,7 @@ from typing import Any, Literal
 from actors.seams import Seams
 from cluster.apiserver import remote
 from cluster.apiserver.authn.claims import ClaimMappings
-from cluster.apiserver.authn.user import Identified, InvalidToken
+from cluster.apiserver.authn.user import InvalidToken, TokenIdentity
 from cluster.machinery import jwt
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
@@ -56,7 +56,7 @@ class JwtIssuer:
         """The wall times of the last successful and the last failed fetch."""
         self._lock = asyncio.Lock()
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Verify a token, or return None for another issuer's. Raises InvalidToken."""
         try:
             if jwt.claims_unverified(token).get("iss") != self.url:
@@ -68,7 +68,7 @@ class JwtIssuer:
         meant = claims.get("aud")
         if self._audiences.isdisjoint(meant if isinstance(meant, list) else [meant]):
             raise InvalidToken(f"oidc: expected audience in {sorted(self._audiences)}, got {meant}")
-        return Identified(self._mappings.user(claims))
+        return TokenIdentity(self._mappings.user(claims))
 
     async def _verified(self, token: str) -> dict[str, Any]:
         try:

@@ -13,7 +13,7 @@ from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.authn.account_users import groups, username
 from cluster.apiserver.authn.signers import Signer
-from cluster.apiserver.authn.user import Identified, InvalidToken, User, authenticated
+from cluster.apiserver.authn.user import InvalidToken, TokenIdentity, User, authenticated
 from cluster.apiserver.lookup import Lookup
 from cluster.machinery import jwt, meta
 from cluster.machinery.errors import BadRequest
@@ -44,7 +44,7 @@ class Binding:
     uid: str
 
 
-class Issued(NamedTuple):
+class IssuedToken(NamedTuple):
     """An issued token, the Unix time at which to renew it, and its credential ID."""
 
     token: str
@@ -92,7 +92,7 @@ class Issuer:
         seconds: int,
         binding: Binding | None,
         node: Binding | None = None,
-    ) -> Issued:
+    ) -> IssuedToken:
         metadata = account["metadata"]
         namespace, name = metadata["namespace"], metadata["name"]
         now, life_s = int(self._seams.clock.wall()), self.life_s(seconds, audiences, binding)
@@ -117,7 +117,7 @@ class Issuer:
             "nbf": now,
             "sub": username(namespace, name),
         }
-        return Issued(await self.signer.sign(claims), float(now + seconds), id_)
+        return IssuedToken(await self.signer.sign(claims), float(now + seconds), id_)
 
 
 def _uuid(data: bytes) -> str:
@@ -126,7 +126,7 @@ def _uuid(data: bytes) -> str:
 
 
 @dataclass(slots=True)
-class Bound:
+class BoundObject:
     """An object that a token is bound to. `seen` is its cache entry at the last check."""
 
     resource: str
@@ -140,7 +140,7 @@ class Holder(NamedTuple):
     """A token's user. `stale_s` is when an extended token should have been renewed."""
 
     user: User
-    bound: tuple[Bound, ...]
+    bound: tuple[BoundObject, ...]
     stale_s: float = 0.0
 
 
@@ -160,7 +160,7 @@ class ServiceAccountTokens:
         self._verified: dict[str, Claims] = {}
         self._holders: dict[str, Holder] = {}
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Verify a token, or return None for another issuer's. Raises InvalidToken."""
         claims = self._verified.get(token) or await self._claims(token)
         if claims is None:
@@ -179,7 +179,7 @@ class ServiceAccountTokens:
             await self._refuse_gone(bound)
         if holder.stale_s:
             self._issuer.uses["stale" if self._clock.wall() > holder.stale_s else "valid"] += 1
-        return Identified(holder.user, suited)
+        return TokenIdentity(holder.user, suited)
 
     async def _claims(self, token: str) -> Claims | None:
         try:
@@ -208,7 +208,7 @@ class ServiceAccountTokens:
         if not isinstance(begins, int | float) or begins > now_s + LEEWAY_S:
             raise InvalidToken("service account token is not valid yet")
 
-    async def _refuse_gone(self, bound: Bound) -> None:
+    async def _refuse_gone(self, bound: BoundObject) -> None:
         """Reject a token whose bound object was deleted or replaced."""
         place = bound.resource, bound.namespace, bound.name
         entry = self._lookup.entry(*place)
@@ -225,7 +225,9 @@ class ServiceAccountTokens:
             raise InvalidToken(f"the token is bound to {shown}, which is being deleted")
         bound.seen = None if deleted else entry
 
-    async def _legacy(self, token: str, claims: Claims, audiences: tuple[str, ...]) -> Identified:
+    async def _legacy(
+        self, token: str, claims: Claims, audiences: tuple[str, ...]
+    ) -> TokenIdentity:
         """Verify a token from a Secret, which is valid while the Secret and the account exist."""
         start = f"{LEGACY_ISSUER}/"
         namespace, secret_name, name, uid = (
@@ -243,9 +245,9 @@ class ServiceAccountTokens:
             raise InvalidToken("the token is not that of its secret any more")
         if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE):
             raise InvalidToken(f"the token in secret {namespace}/{secret_name} is invalid")
-        await self._refuse_gone(Bound("v1/serviceaccounts", namespace, name, uid))
+        await self._refuse_gone(BoundObject("v1/serviceaccounts", namespace, name, uid))
         self._used(secret)
-        return Identified(User(username(namespace, name), groups(namespace), uid), suited)
+        return TokenIdentity(User(username(namespace, name), groups(namespace), uid), suited)
 
 
 def _holder(claims: Claims) -> Holder:
@@ -267,8 +269,8 @@ def _holder(claims: Claims) -> Holder:
     return Holder(authenticated(user), tuple(bound), float(private.get("warnafter") or 0))
 
 
-def _bound(resource: str, namespace: str, claimed: Any) -> Bound:
-    return Bound(resource, namespace, str(claimed.get("name")), claimed.get("uid"))
+def _bound(resource: str, namespace: str, claimed: Any) -> BoundObject:
+    return BoundObject(resource, namespace, str(claimed.get("name")), claimed.get("uid"))
 
 
 def _extra(claims: Claims, private: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:

@@ -7,7 +7,7 @@ import hmac
 import io
 from pathlib import Path
 
-from cluster.apiserver.authn.user import Identified, User
+from cluster.apiserver.authn.user import TokenIdentity, User
 from cluster.machinery import config_files
 
 
@@ -22,13 +22,13 @@ class StaticTokens:
             if row and not row[0].startswith("#"):
                 self._users[row[0].encode()] = _user(row, f"{path}:{number}")
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         given, found = token.encode(), None
         # Compare with all of them, so that timing reveals nothing.
         for known, user in self._users.items():
             if hmac.compare_digest(known, given):
                 found = user
-        return None if found is None else Identified(found)
+        return None if found is None else TokenIdentity(found)
 
 
 def _user(row: list[str], where: str) -> User:

@@ -65,7 +65,7 @@ class Authenticator(Protocol):
     async def identify(self, request: Request) -> User | None: ...
 
 
-class Identified(NamedTuple):
+class TokenIdentity(NamedTuple):
     """A token's user, and those of the requested audiences that the token is valid for."""
 
     user: User
@@ -75,4 +75,4 @@ class Identified(NamedTuple):
 class TokenAuthenticator(Protocol):
     """Identifies a token, or returns None for another kind. Raises InvalidToken."""
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None: ...
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None: ...

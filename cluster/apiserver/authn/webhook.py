@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from actors.seams import Seams
-from cluster.apiserver.authn.user import Identified, InvalidToken, User
+from cluster.apiserver.authn.user import InvalidToken, TokenIdentity, User
 from cluster.apiserver.remote import KubeconfigWebhook, RemoteError
 from cluster.apiserver.ttl_cache import TtlCache
 
@@ -22,9 +22,9 @@ class WebhookTokens:
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"])
         self._ttl_s = float(config.get("ttl_s", TTL_S))
-        self._known: TtlCache[Identified] = TtlCache(seams.clock, REMEMBERED)
+        self._known: TtlCache[TokenIdentity] = TtlCache(seams.clock, REMEMBERED)
 
-    async def check(self, token: str, audiences: tuple[str, ...]) -> Identified | None:
+    async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
         """Identify a token. Raises InvalidToken if the webhook rejects it or does not respond."""
         key = hashlib.sha256(token.encode()).digest(), audiences
         found = self._known.get(key)
@@ -33,7 +33,7 @@ class WebhookTokens:
             self._known.put(key, found, self._ttl_s)
         return found
 
-    async def _ask(self, token: str, audiences: tuple[str, ...]) -> Identified:
+    async def _ask(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity:
         spec = {"token": token, "audiences": list(audiences)}
         review = {"kind": "TokenReview", "apiVersion": API_VERSION, "spec": spec}
         try:
@@ -49,4 +49,4 @@ class WebhookTokens:
         suited = tuple(a for a in status.get("audiences") or audiences if a in audiences)
         if not suited:
             raise InvalidToken("the token is not meant for these audiences")
-        return Identified(user, suited)
+        return TokenIdentity(user, suited)

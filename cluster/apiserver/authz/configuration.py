@@ -61,14 +61,14 @@ ALWAYS: Own = {
 
 
 @dataclass(frozen=True)
-class Configured:
+class ConfiguredAuthorizers:
     """The authorizers in the file's order, and the types that a reload cannot change."""
 
     authorizers: Sequence[Authorizer]
     fixed: frozenset[str]
 
 
-def parse(text: bytes, path: str, seams: Seams, own: Own) -> Configured:
+def parse(text: bytes, path: str, seams: Seams, own: Own) -> ConfiguredAuthorizers:
     """Parse a file. Raises ValueError, LookupError, TypeError or OSError."""
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
@@ -77,7 +77,9 @@ def parse(text: bytes, path: str, seams: Seams, own: Own) -> Configured:
             raise ValueError("authorizers: at least one authorization mode must be defined")
         _refuse_repeated(entries)
         found = [_authorizer(entry, seams, {**ALWAYS, **own}) for entry in entries]
-    return Configured(found, frozenset(e["type"] for e in entries if e["type"] != WEBHOOK))
+    return ConfiguredAuthorizers(
+        found, frozenset(e["type"] for e in entries if e["type"] != WEBHOOK)
+    )
 
 
 def _refuse_repeated(entries: Sequence[Object]) -> None:
@@ -145,7 +147,7 @@ def seconds(text: str) -> float:
     return hours * 3600 + minutes * 60 + rest + milli / 1000
 
 
-class Following:
+class AuthorizerReloader:
     """Applies a changed file by passing the new authorizers to `replace`."""
 
     def __init__(
@@ -153,7 +155,7 @@ class Following:
         path: str,
         seams: Seams,
         own: Own,
-        first: Configured,
+        first: ConfiguredAuthorizers,
         replace: Callable[[Sequence[Authorizer]], None],
     ) -> None:
         self._path, self._seams, self._own = path, seams, own

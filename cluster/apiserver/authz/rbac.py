@@ -51,7 +51,7 @@ _Parsed = Grant | tuple[Rule, ...]
 @dataclass(frozen=True, slots=True)
 class _Unparsed:
     namespace: str
-    parsed: offload.Deferred[_Parsed]
+    parsed: offload.LazyValue[_Parsed]
 
 
 class RoleIndex:
@@ -100,7 +100,7 @@ class RoleIndex:
             self._add(entry.key, parse())
         else:
             namespace = entry.fields["metadata.namespace"]
-            self._unparsed[entry.key] = _Unparsed(namespace, offload.Deferred(parse))
+            self._unparsed[entry.key] = _Unparsed(namespace, offload.LazyValue(parse))
 
     def _add(self, key: str, parsed: _Parsed) -> None:
         if not isinstance(parsed, Grant):

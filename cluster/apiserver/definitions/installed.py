@@ -58,7 +58,7 @@ class Version:
 
 
 @dataclass(frozen=True)
-class Installed:
+class InstalledDefinition:
     """All versions of a CRD, even unserved ones, since deletion uses the storage version."""
 
     crd: Object
@@ -83,7 +83,7 @@ def fingerprint(crd: Object) -> object:
     return crd["metadata"]["uid"], crd["spec"], names
 
 
-def build(crd: Object, parts: Parts) -> Installed:
+def build(crd: Object, parts: Parts) -> InstalledDefinition:
     """Build a CRD's versions without reading or writing anything. `fan` must then be fed."""
     versions = crd["spec"]["versions"]
     group = crd["spec"]["group"]
@@ -96,7 +96,7 @@ def build(crd: Object, parts: Parts) -> Installed:
     converter = Converter(webhook, parts.webhooks, parts.seams)
     built = tuple(_version(crd, v, kinds, fields, converter, parts) for v in versions)
     prefix = keys.prefix(built[0].resource.resource)
-    return Installed(crd, prefix, built, FanOut([version.feed for version in built]))
+    return InstalledDefinition(crd, prefix, built, FanOut([version.feed for version in built]))
 
 
 OPEN = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}

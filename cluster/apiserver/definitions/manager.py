@@ -13,7 +13,7 @@ from functools import partial
 
 from actors.tasks import Tasks
 from cluster.apiserver.catalogue import Catalogue
-from cluster.apiserver.definitions.installed import Installed, Parts, build, fingerprint
+from cluster.apiserver.definitions.installed import InstalledDefinition, Parts, build, fingerprint
 from cluster.client.timeouts import timeout
 from cluster.machinery import status
 from cluster.machinery.customresources import definition
@@ -32,7 +32,7 @@ class Definitions:
 
     def __init__(self, parts: Parts, catalogue: Catalogue) -> None:
         self._parts, self._catalogue = parts, catalogue
-        self._installed: dict[str, Installed] = {}
+        self._installed: dict[str, InstalledDefinition] = {}
         self._unusable: dict[str, object] = {}
         self._changed = asyncio.Event()
         self._settled = asyncio.Event()
@@ -49,7 +49,7 @@ class Definitions:
         for name in list(self._installed):
             await self._withdraw(name)
 
-    def installed(self, name: str) -> Installed | None:
+    def installed(self, name: str) -> InstalledDefinition | None:
         """Return an installed CRD by name."""
         return self._installed.get(name)
 

@@ -16,7 +16,7 @@ SMOOTHING = 0.977
 
 
 @dataclass(frozen=True)
-class Observed:
+class DemandStatistics:
     """The mean, standard deviation and maximum of the seat demand over a period."""
 
     mean: float = 0.0
@@ -42,13 +42,13 @@ class Demand:
         if value > self._high:
             self._high = value
 
-    def end_period(self, now_s: float) -> Observed:
+    def end_period(self, now_s: float) -> DemandStatistics:
         """Finish a period, update `smoothed`, and return the period's statistics."""
         self.set(self._value, now_s)
         length_s = now_s - self._started_s
         mean = self._area / length_s if length_s > 0 else self._value
         square = self._squares / length_s if length_s > 0 else mean * mean
-        found = Observed(mean, math.sqrt(max(0.0, square - mean * mean)), self._high)
+        found = DemandStatistics(mean, math.sqrt(max(0.0, square - mean * mean)), self._high)
         self._started_s, self._area, self._squares, self._high = now_s, 0.0, 0.0, self._value
         envelope = min(found.high, found.mean + found.deviation)
         self.smoothed = max(envelope, SMOOTHING * self.smoothed + (1 - SMOOTHING) * envelope)

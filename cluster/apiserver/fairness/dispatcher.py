@@ -13,7 +13,7 @@ from actors.seams.clock import Clock
 from cluster.apiserver.authz.attributes import Attributes
 from cluster.apiserver.authz.cache_cursor import CacheCursor, CacheCursors
 from cluster.apiserver.fairness import borrowing, schemas
-from cluster.apiserver.fairness.borrowing import Observed, Share
+from cluster.apiserver.fairness.borrowing import DemandStatistics, Share
 from cluster.apiserver.fairness.queues import Level, Rejected, Shape
 from cluster.apiserver.fairness.schemas import Schema
 from cluster.machinery import status
@@ -29,7 +29,7 @@ HEADERS = "X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Classification:
     """The level and flow of a kind of request, and the response headers that name them."""
 
     level: Level
@@ -82,7 +82,7 @@ class Fairness:
         self._ordered: list[Schema] = []
         self.levels: dict[str, Level] = {}
         self._open = Level(Shape(None), clock)
-        self._known: dict[Any, Place] = {}
+        self._known: dict[Any, Classification] = {}
         self._follows = CacheCursors(
             CacheCursor(flow_schemas, self._put_schema, self._drop_schema, self._schemas.clear),
             CacheCursor(levels, self._put_level, self._drop_level, self._configured.clear),
@@ -126,7 +126,7 @@ class Fairness:
 
     # -- which place ---------------------------------------------------------------------------
 
-    def _place(self, asked: Attributes) -> Place:
+    def _place(self, asked: Attributes) -> Classification:
         what = (asked.group, asked.full_resource) if asked.resource else asked.path
         key = (asked.user, asked.verb, asked.namespace, what)
         found = self._known.get(key)
@@ -136,7 +136,7 @@ class Fairness:
             found = self._known[key] = self._search(asked)
         return found
 
-    def _search(self, asked: Attributes) -> Place:
+    def _search(self, asked: Attributes) -> Classification:
         """Find a request's place. During startup, before any objects exist, nothing is limited."""
         for schema in self._ordered:
             if schema.level in self.levels and schema.fits(asked):
@@ -144,8 +144,8 @@ class Fairness:
                 hashed = int.from_bytes(hashlib.sha256(flow).digest()[:8], "big")
                 uid = self._configured[schema.level]["metadata"].get("uid", "")
                 headers = dict(zip(HEADERS, (schema.uid, uid), strict=True))
-                return Place(self.levels[schema.level], hashed, headers)
-        return Place(self._open, 0, {})
+                return Classification(self.levels[schema.level], hashed, headers)
+        return Classification(self._open, 0, {})
 
     # -- what is configured --------------------------------------------------------------------
 
@@ -176,7 +176,7 @@ class Fairness:
         self.levels = levels
 
 
-def _share(level: Level, seen: Observed) -> Share:
+def _share(level: Level, seen: DemandStatistics) -> Share:
     """Compute a level's share. An exempt level still takes its part of the seats."""
     shape = level.shape
     own, high = shape.nominal, math.ceil(seen.high)

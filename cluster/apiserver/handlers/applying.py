@@ -211,7 +211,7 @@ def require_declared(call: Call, config: Object, form: Kind | None, versions: Ve
             assert kind is not None
             raise ValueError(apply.undeclared(unknown, config, kind))
         atomic_lists.check(config)
-    except (bodies.Unfit, ValueError) as error:
+    except (bodies.SchemaMismatch, ValueError) as error:
         raise _untyped(call, error) from error
 
 

@@ -154,7 +154,7 @@ def conform(
     warnings = list(request.warnings)
     try:
         bodies.conform(request, new, list(asked.doubles), form, asked.parts)
-    except bodies.Unfit as error:
+    except bodies.SchemaMismatch as error:
         raise _refused(request, str(error)) from error
     request.warnings[:] = list(dict.fromkeys([*warnings, *request.warnings]))
     bodies.require_name(new, old["metadata"]["name"])

@@ -24,7 +24,7 @@ OWN_NETWORK = ipaddress.ip_network("127.0.0.0/16")
 
 
 @dataclass(frozen=True)
-class Named:
+class ProxyTarget:
     """A proxy target, `[SCHEME:]NAME[:PORT]`. The port is a number or a name."""
 
     scheme: str
@@ -32,15 +32,15 @@ class Named:
     port: str
 
 
-def parse_name(text: str) -> Named:
+def parse_name(text: str) -> ProxyTarget:
     """Parse a proxy target. Raises a 400 if it is malformed."""
     parts = text.split(":")
     if len(parts) == 1:
-        return Named("", text, "")
+        return ProxyTarget("", text, "")
     if len(parts) == 2:
-        return Named("", parts[0], parts[1])
+        return ProxyTarget("", parts[0], parts[1])
     if len(parts) == 3 and parts[0] in ("", "http", "https"):
-        return Named(*parts)
+        return ProxyTarget(*parts)
     raise status.bad_request(f"invalid proxy name {text!r}: use [scheme:]name[:port]")
 
 
@@ -77,7 +77,7 @@ def _to_folder(call: Call) -> Response:
     return Response(301, b"", "text/plain; charset=utf-8", {"Location": location})
 
 
-async def _pod(call: Call, named: Named, prefix: str) -> Backend:
+async def _pod(call: Call, named: ProxyTarget, prefix: str) -> Backend:
     pod = json_codec.decode(await call.registry.get(call.namespace, named.name))
     port = named.port or next(_container_ports(pod), "") or _usual(named.scheme)
     if not port.isdigit():
@@ -93,7 +93,7 @@ def _container_ports(pod: Object) -> Iterator[str]:
                 yield str(port["containerPort"])
 
 
-async def _service(call: Call, named: Named, prefix: str) -> Backend:
+async def _service(call: Call, named: ProxyTarget, prefix: str) -> Backend:
     service = json_codec.decode(await call.registry.get(call.namespace, named.name))
     port = _service_port(service, named.port)
     slices = call.context.find(SLICES).registry.cache
@@ -117,7 +117,7 @@ def _service_port(service: Object, asked: str) -> Object:
     raise status.service_unavailable(f'no service port "{asked}" found for service "{name}"')
 
 
-async def _node(call: Call, named: Named, prefix: str) -> Backend:
+async def _node(call: Call, named: ProxyTarget, prefix: str) -> Backend:
     """Return a node's backend, which is its kubelet unless another port is given."""
     host, kubelet_port = await kubelet_of(call, named.name)
     if named.port in ("", str(kubelet_port)):

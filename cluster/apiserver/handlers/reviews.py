@@ -29,7 +29,7 @@ AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io/v1", "authorization.k8s.i
 
 
 @dataclass(frozen=True)
-class Asked:
+class ReviewRequest:
     """One review: the object, the requesting user and the path's namespace."""
 
     obj: Object
@@ -41,7 +41,7 @@ class Asked:
         return self.obj.get("spec") or {}
 
 
-Review = Callable[[Asked], Awaitable[Object]]
+Review = Callable[[ReviewRequest], Awaitable[Object]]
 """Computes a review's status."""
 
 
@@ -88,7 +88,7 @@ class Reviews:
                 "the namespace of the provided object does not match the namespace sent on the "
                 "request"
             )
-        asked = Asked(obj, user, target.namespace)
+        asked = ReviewRequest(obj, user, target.namespace)
         obj["status"] = await self._reviews[target.resource_key](asked)
         if resource.kind == "SelfSubjectReview":
             metadata["creationTimestamp"] = meta.format_time(self._now_s())
@@ -97,7 +97,7 @@ class Reviews:
 
     # -- who ---------------------------------------------------------------------------------
 
-    async def _token(self, asked: Asked) -> Object:
+    async def _token(self, asked: ReviewRequest) -> Object:
         token = asked.spec.get("token")
         if not token:
             raise status.bad_request("token is required for TokenReview in authentication")
@@ -114,18 +114,18 @@ class Reviews:
         info = authenticated(found.user).to_info()
         return {"authenticated": True, "user": info, "audiences": suited}
 
-    async def _self(self, asked: Asked) -> Object:
+    async def _self(self, asked: ReviewRequest) -> Object:
         return {"userInfo": asked.user.to_info()}
 
     # -- may they ----------------------------------------------------------------------------
 
-    async def _own_access(self, asked: Asked) -> Object:
+    async def _own_access(self, asked: ReviewRequest) -> Object:
         return await self._decided(asked, asked.user)
 
-    async def _access(self, asked: Asked) -> Object:
+    async def _access(self, asked: ReviewRequest) -> Object:
         return await self._decided(asked, _subject(asked))
 
-    async def _decided(self, asked: Asked, user: User) -> Object:
+    async def _decided(self, asked: ReviewRequest, user: User) -> Object:
         _refuse_invalid(asked.obj)
         decision = await self._authorizer.decide(_attributes(asked, user))
         found: Object = {"allowed": decision.allowed}
@@ -137,7 +137,7 @@ class Reviews:
 
     # -- what --------------------------------------------------------------------------------
 
-    async def _own_rules(self, asked: Asked) -> Object:
+    async def _own_rules(self, asked: ReviewRequest) -> Object:
         namespace = asked.spec.get("namespace")
         if not namespace:
             raise status.bad_request("no namespace on request")
@@ -156,7 +156,7 @@ def _refuse_invalid(obj: Object) -> None:
         raise status.invalid(f"{obj['kind']}.authorization.k8s.io", "", causes)
 
 
-def _subject(asked: Asked) -> User:
+def _subject(asked: ReviewRequest) -> User:
     spec = asked.spec
     extra = tuple((key, tuple(values)) for key, values in (spec.get("extra") or {}).items())
     return User(
@@ -164,7 +164,7 @@ def _subject(asked: Asked) -> User:
     )
 
 
-def _attributes(asked: Asked, user: User) -> Attributes:
+def _attributes(asked: ReviewRequest, user: User) -> Attributes:
     resource = asked.spec.get("resourceAttributes")
     if resource is None:
         path = asked.spec["nonResourceAttributes"]

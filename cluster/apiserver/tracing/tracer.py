@@ -18,7 +18,7 @@ MILLION = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Begun:
+class TracedRequest:
     """A request in progress. `own` is None if it is not sampled.
 
     `parent` is a span of the same trace. `link` is the trace that an untrusted client named.
@@ -35,7 +35,7 @@ class Span:
     """A completed request."""
 
     context: TraceContext
-    begun: Begun
+    begun: TracedRequest
     end_s: float
     name: str
     attributes: dict[str, str | int]
@@ -52,7 +52,7 @@ class Tracer:
     ) -> None:
         self._seams, self._record, self._per_million = seams, record, per_million
 
-    def begin(self, request: Request, user: User, started_s: float) -> Begun | None:
+    def begin(self, request: Request, user: User, started_s: float) -> TracedRequest | None:
         """Return None if `end` need not be called. `started_s` is a value of the clock's `now`."""
         header = request.headers.get(context.HEADER, "")
         if not header and self._record is None:
@@ -60,15 +60,15 @@ class Tracer:
         told = context.parse(header)
         if self._record is None:
             context.enter(told)
-            return Begun()
+            return TracedRequest()
         trusted = not TRUSTED.isdisjoint(user.groups)
         own = self._context(told if trusted else None)
         context.enter(own)
         if not own.sampled:
-            return Begun()
+            return TracedRequest()
         clock = self._seams.clock
         start_s = clock.wall() - (clock.now() - started_s)
-        return Begun(own, told if trusted else None, None if trusted else told, start_s)
+        return TracedRequest(own, told if trusted else None, None if trusted else told, start_s)
 
     def _context(self, parent: TraceContext | None) -> TraceContext:
         random = self._seams.randomness
@@ -78,7 +78,7 @@ class Tracer:
         sampled = random.random() * MILLION < self._per_million
         return TraceContext(random.randbytes(16).hex(), span_id, sampled)
 
-    def end(self, begun: Begun, request: Request, target: Target | None, code: int) -> None:
+    def end(self, begun: TracedRequest, request: Request, target: Target | None, code: int) -> None:
         """Finish the span when the response is complete or its stream has begun."""
         context.enter(None)
         if begun.own is None or self._record is None:

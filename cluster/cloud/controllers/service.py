@@ -22,7 +22,7 @@ LISTED_NODES = 20
 
 
 @dataclass
-class _Ensured:
+class _RequestedState:
     """The last requested state of a load balancer: its Service and its backend nodes."""
 
     service: Object
@@ -43,7 +43,7 @@ class ServiceLbController(Controller):
         self.queue = WorkQueue(self.clock, first_backoff_s=first_s, max_backoff_s=max_s)
         assert context.cloud.load_balancers is not None
         self._balancers: LoadBalancers = context.cloud.load_balancers
-        self._ensured: dict[str, _Ensured] = {}
+        self._ensured: dict[str, _RequestedState] = {}
 
     def watches(self) -> Sequence[Watch]:
         self.informers.of("nodes").subscribe(self._node_changed)
@@ -93,7 +93,7 @@ class ServiceLbController(Controller):
             await self._patch(service, {"metadata": {"finalizers": [services.FINALIZER]}})
         if not nodes:
             self._tell_no_nodes(service)
-        ensured = self._ensured[key] = _Ensured(service, services.provider_ids(nodes))
+        ensured = self._ensured[key] = _RequestedState(service, services.provider_ids(nodes))
         try:
             ingress = await self._balancers.ensure(service, nodes)
         except ImplementedElsewhere:
@@ -130,7 +130,7 @@ class ServiceLbController(Controller):
             self.events.event(service, "Warning", "DeleteLoadBalancerFailed", text)
             raise
 
-    async def _update(self, key: str, ensured: _Ensured, nodes: Sequence[Object]) -> None:
+    async def _update(self, key: str, ensured: _RequestedState, nodes: Sequence[Object]) -> None:
         """Update the backend nodes. After a failure, the whole load balancer is ensured again."""
         service, ensured.nodes = ensured.service, services.provider_ids(nodes)
         try:

@@ -163,7 +163,7 @@ class Memory:
 
 
 @dataclass(frozen=True)
-class Limited:
+class LimitedReplicas:
     """The replicas after all limits, and the ScalingLimited reason if a limit applied."""
 
     replicas: int
@@ -171,7 +171,7 @@ class Limited:
     stabilized: bool = False
 
 
-def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float) -> Limited:
+def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float) -> LimitedReplicas:
     """Apply the stabilization windows, the scaling policies, minReplicas and maxReplicas."""
     behaviour = spec.get("behavior") or {}
     stable = _stabilize(behaviour, current, wanted, memory, now_s)
@@ -193,7 +193,7 @@ def limit(spec: Object, current: int, wanted: int, memory: Memory, now_s: float)
             reason = "TooFewReplicas" if low >= least else "ScaleDownLimit"
     elif stable > high or stable < low:
         result = min(max(stable, low), high)
-    return Limited(result, reason, stable != wanted)
+    return LimitedReplicas(result, reason, stable != wanted)
 
 
 def _stabilize(behaviour: Object, current: int, wanted: int, memory: Memory, now_s: float) -> int:

@@ -136,7 +136,7 @@ class HorizontalPodAutoscalerController(Controller):
                 reason = "All metrics below target"
         await self._rescale(scaler, target, wanted, reason, memory)
 
-    def _tell(self, scaler: Object, limited: decision.Limited, wanted: int) -> None:
+    def _tell(self, scaler: Object, limited: decision.LimitedReplicas, wanted: int) -> None:
         if limited.stabilized:
             down = limited.replicas > wanted
             reason = "ScaleDownStabilized" if down else "ScaleUpStabilized"

@@ -9,8 +9,8 @@ from cluster.controllers.networking.rejections import NodeRejections
 from cluster.ingress import registration
 from cluster.ingress.gateway import statuses
 from cluster.ingress.gateway.attachment import attach
-from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES, Following
-from cluster.ingress.gateway.world import World, is_ours
+from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES, GatewayWatches
+from cluster.ingress.gateway.world import Snapshot, is_ours
 from cluster.ingress.registration import NAMESPACE, SLICES
 from cluster.machinery import rejection_reports
 from cluster.machinery.meta import Object
@@ -32,7 +32,7 @@ class GatewayController(Controller):
         self._services = self.informers.of("services")
         self._slices = self.informers.indexed(SLICES, "front", registration.index)
         self._rejections = NodeRejections(self.informers, rejection_reports.INGRESSES)
-        self._following = Following(self.informers, lambda: self.queue.add(_KEY))
+        self._following = GatewayWatches(self.informers, lambda: self.queue.add(_KEY))
 
     def watches(self) -> Sequence[Watch]:
         return [
@@ -52,7 +52,7 @@ class GatewayController(Controller):
             await self._tell(world)
         return None
 
-    async def _tell(self, world: World) -> None:
+    async def _tell(self, world: Snapshot) -> None:
         """Write every status that has changed."""
         found, now_s = attach(world), self.clock.wall()
         writes = [(CLASSES, c, statuses.of_class(c, now_s)) for c in filter(is_ours, world.classes)]

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.networking.rejections import NodeRejections
 from cluster.ingress import ingresses, registration
-from cluster.ingress.references import Known
+from cluster.ingress.references import ReferenceTargets
 from cluster.ingress.registration import INGRESS, NAMESPACE, SLICES
 from cluster.ingress.routes import Problem
 from cluster.ingress.sources import CLASSES, INGRESSES
@@ -31,7 +31,7 @@ class IngressController(Controller):
         self._classes = self.informers.of(CLASSES)
         self._slices = self.informers.indexed(SLICES, "front", registration.index)
         self._services = self.informers.of("services")
-        self._known = Known(self._services, self.informers.of("secrets"))
+        self._known = ReferenceTargets(self._services, self.informers.of("secrets"))
         self._rejections = NodeRejections(self.informers, rejection_reports.INGRESSES)
         self._told: dict[str, list[Problem]] = {}
         self._last: list[Object] = []

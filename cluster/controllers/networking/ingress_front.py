@@ -12,7 +12,7 @@ from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.removal import remove
 from cluster.ingress import ingresses, registration
 from cluster.ingress.gateway.attachment import attach
-from cluster.ingress.gateway.following import Following
+from cluster.ingress.gateway.following import GatewayWatches
 from cluster.ingress.registration import ALL, NAMESPACE, SLICES
 from cluster.ingress.sources import CLASSES, INGRESSES
 from cluster.machinery import meta
@@ -34,7 +34,7 @@ class IngressFrontController(Controller):
         self._services = self.informers.indexed("services", "front", _fronts)
         self._slices = self.informers.indexed(SLICES, "front", registration.index)
         self._nodes = self.informers.of("nodes")
-        self._gateways = Following(self.informers, lambda: self.queue.add(_KEY))
+        self._gateways = GatewayWatches(self.informers, lambda: self.queue.add(_KEY))
 
     def watches(self) -> Sequence[Watch]:
         return [

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from cluster.chaos import report, runs
 from cluster.chaos.verdict import Row
 from cluster.dashboard import actions
-from cluster.dashboard.details import Fetched
+from cluster.dashboard.details import CachedDetail
 from cluster.dashboard.views.markup import (
     ROWS_MAX,
     Content,
@@ -128,7 +128,7 @@ def compare(page: Page) -> Content:
     return tag("h1", "Two runs compared"), _report(results, report.comparison_body)
 
 
-def _report(results: list[Fetched], render: Callable[..., str]) -> Html:
+def _report(results: list[CachedDetail], render: Callable[..., str]) -> Html:
     if missing := [each for each in results if each.value is None]:
         return tag("p.age", missing[0].freshness.problem or "Loading…")
     try:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.dashboard.commands import Commands
-from cluster.dashboard.details import Details, Fetched
+from cluster.dashboard.details import CachedDetail, Details
 from cluster.dashboard.state import Freshness, State
 from cluster.dashboard.views.markup import Content, Html, address, ago, badge, join, soft, tag
 
@@ -44,7 +44,7 @@ class Page:
         note += f" ({source.problem})" if source.problem else ""
         return tag("section.stale", heading, tag("p.age", note), tag("div", content))
 
-    def fetched(self, title: str, found: Fetched, render: Callable[[Any], Content]) -> Html:
+    def fetched(self, title: str, found: CachedDetail, render: Callable[[Any], Content]) -> Html:
         content = None if found.value is None else render(found.value)
         return self.section(title, content, source=found.freshness)
 

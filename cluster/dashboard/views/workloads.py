@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from functools import lru_cache
 
 from cluster.dashboard import objects
-from cluster.dashboard.objects import Event, Node, Pod, Requested, Workload
+from cluster.dashboard.objects import Event, Node, NodeRequests, Pod, Workload
 from cluster.dashboard.views import drawings
 from cluster.dashboard.views.markup import (
     ROWS_MAX,
@@ -249,7 +249,7 @@ def nodes(page: Page) -> Content:
     )  # fmt: skip
 
 
-def _node(each: Node, total: Requested) -> tuple[Content, ...]:
+def _node(each: Node, total: NodeRequests) -> tuple[Content, ...]:
     unhealthy = f", {total.unhealthy:,} not healthy" * bool(total.unhealthy)
     return (
         _object(f"Node/{each.key}"),

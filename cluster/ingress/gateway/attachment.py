@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from cluster.ingress.gateway import http_routes
 from cluster.ingress.gateway.http_routes import Rules
 from cluster.ingress.gateway.listeners import Listener, listeners
-from cluster.ingress.gateway.said import Said
-from cluster.ingress.gateway.world import GROUP, World
+from cluster.ingress.gateway.said import Condition
+from cluster.ingress.gateway.world import GROUP, Snapshot
 from cluster.ingress.routes import CHOICES_MAX, Certificate, Entry, Route
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -19,7 +19,7 @@ _MESSAGE_MAX = 1000
 
 
 @dataclass
-class Attached:
+class AttachmentResult:
     """The result of attaching.
 
     `attached` holds the HTTPRoutes of each listener, by Gateway and listener name. `parents` holds
@@ -29,7 +29,7 @@ class Attached:
     listeners: list[Listener]
     routes: list[Route] = field(default_factory=list)
     attached: dict[tuple[str, str], set[str]] = field(default_factory=dict)
-    parents: dict[str, list[tuple[Object, list[Said]]]] = field(default_factory=dict)
+    parents: dict[str, list[tuple[Object, list[Condition]]]] = field(default_factory=dict)
 
     @property
     def certificates(self) -> list[Certificate]:
@@ -41,8 +41,8 @@ class Attached:
         return {each.entry: each.is_secure for each in self.listeners if each.is_served}
 
 
-def attach(world: World) -> Attached:
-    result = Attached([*listeners(world)])
+def attach(world: Snapshot) -> AttachmentResult:
+    result = AttachmentResult([*listeners(world)])
     for route in world.routes:
         parents = [
             (reference, mine)
@@ -56,7 +56,7 @@ def attach(world: World) -> Attached:
         except Exception as error:  # One unforeseen object must not stop the updates of all routes.
             del result.routes[before:]
             text = f"failed to translate the route: {error}"[:_MESSAGE_MAX]
-            said = [[Said("Accepted", False, "UnsupportedValue", text)]] * len(parents)
+            said = [[Condition("Accepted", False, "UnsupportedValue", text)]] * len(parents)
         result.parents[meta.key(route)] = [*zip((each for each, _ in parents), said, strict=True)]
     return result
 
@@ -79,8 +79,12 @@ def _of_gateway(
 
 
 def _attach(
-    route: Object, mine: Sequence[Listener], reference: Object, world: World, result: Attached
-) -> list[Said]:
+    route: Object,
+    mine: Sequence[Listener],
+    reference: Object,
+    world: Snapshot,
+    result: AttachmentResult,
+) -> list[Condition]:
     """Attach a route to every listener of the Gateway that accepts it."""
     chosen = [each for each in mine if _is_meant(each, reference)]
     allowed = [each for each in chosen if each.allows(route, world)]
@@ -104,33 +108,33 @@ def _is_meant(listener: Listener, reference: Object) -> bool:
     return name in (None, "", listener.spec["name"]) and port in (None, listener.entry.port)
 
 
-def _refusal(chosen: Sequence[Listener], allowed: Sequence[Listener]) -> Said:
+def _refusal(chosen: Sequence[Listener], allowed: Sequence[Listener]) -> Condition:
     if not chosen:
-        return Said("Accepted", False, "NoMatchingParent", "the Gateway has no such listener")
+        return Condition("Accepted", False, "NoMatchingParent", "the Gateway has no such listener")
     if not allowed:
         text = "the listeners take no HTTPRoutes of this namespace"
-        return Said("Accepted", False, "NotAllowedByListeners", text)
+        return Condition("Accepted", False, "NotAllowedByListeners", text)
     text = "the listeners are for other hosts"
-    return Said("Accepted", False, "NoMatchingListenerHostname", text)
+    return Condition("Accepted", False, "NoMatchingListenerHostname", text)
 
 
-def _accepted(found: Rules) -> list[Said]:
-    accepted = Said("Accepted", True, "Accepted")
+def _accepted(found: Rules) -> list[Condition]:
+    accepted = Condition("Accepted", True, "Accepted")
     if not found.unsupported:
         return [accepted]
     text = f"not served here: {'; '.join(dict.fromkeys(found.unsupported))}"[:_MESSAGE_MAX]
     if not found.served:
-        return [Said("Accepted", False, "UnsupportedValue", text)]
-    return [accepted, Said("PartiallyInvalid", True, "UnsupportedValue", text)]
+        return [Condition("Accepted", False, "UnsupportedValue", text)]
+    return [accepted, Condition("PartiallyInvalid", True, "UnsupportedValue", text)]
 
 
-def _resolved(route: Object, world: World) -> Said:
+def _resolved(route: Object, world: Snapshot) -> Condition:
     for rule in route["spec"].get("rules") or ():
         for reference in rule.get("backendRefs") or ():
             _, problem = http_routes.backend(route, reference, world)
             if problem is not None:
                 return problem
-    return Said("ResolvedRefs", True, "ResolvedRefs")
+    return Condition("ResolvedRefs", True, "ResolvedRefs")
 
 
 # Intersects the host names of a listener and a route. Pure.

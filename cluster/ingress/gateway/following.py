@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.client import Informer, Informers
-from cluster.ingress.gateway.world import GROUP, World, is_ours
-from cluster.ingress.references import TLS_TYPE, Known
+from cluster.ingress.gateway.world import GROUP, Snapshot, is_ours
+from cluster.ingress.references import TLS_TYPE, ReferenceTargets
 from cluster.machinery.resources import Resource, custom_resource
 
 CLASSES = custom_resource(GROUP, "v1", "gatewayclasses", "GatewayClass", namespaced=False)
@@ -19,14 +19,14 @@ _NEW_S = 10.0
 """The time to wait for a new CRD to be served."""
 
 
-class Following:
+class GatewayWatches:
     """Watches Gateway API objects and calls `changed` whenever they may have changed."""
 
     def __init__(self, informers: Informers, changed: Callable[[], None]) -> None:
         self._informers, self._changed = informers, changed
         self._followed: set[Informer] = set()
 
-    async def world(self) -> World | None:
+    async def world(self) -> Snapshot | None:
         """Return the current objects, or None without a GatewayClass of ours.
 
         Until there is one, only GatewayClasses are watched.
@@ -39,7 +39,14 @@ class Following:
         namespaces = await self._follow(self._informers.of("namespaces"))
         services = await self._follow(self._informers.of("services"))
         secrets = await self._follow(self._informers.of("secrets", f"type={TLS_TYPE}"))
-        return World(classes.list(), gateways, routes, grants, namespaces, Known(services, secrets))
+        return Snapshot(
+            classes.list(),
+            gateways,
+            routes,
+            grants,
+            namespaces,
+            ReferenceTargets(services, secrets),
+        )
 
     async def _listed(self, kind: Resource) -> Informer | None:
         """Return a synced informer for a kind, or None if the kind is not served."""

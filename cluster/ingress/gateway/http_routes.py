@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from cluster.ingress import checks
 from cluster.ingress.gateway.filters import Unsupported, actions
 from cluster.ingress.gateway.listeners import Listener
-from cluster.ingress.gateway.said import Said
-from cluster.ingress.gateway.world import Other, World
-from cluster.ingress.quoting import Unfit
+from cluster.ingress.gateway.said import Condition
+from cluster.ingress.gateway.world import ReferencedObject, Snapshot
+from cluster.ingress.quoting import UnusableText
 from cluster.ingress.references import Missing, service_port
 from cluster.ingress.routes import Action, Backend, Match, Owner, Redirect, Reply, Route
 from cluster.machinery.isolation import age
@@ -47,14 +47,14 @@ def size(route: Object) -> int:
     return per_host * max(1, len(spec.get("hostnames") or ()))
 
 
-def rules(route: Object, listener: Listener, hosts: Iterable[str], world: World) -> Rules:
+def rules(route: Object, listener: Listener, hosts: Iterable[str], world: Snapshot) -> Rules:
     """Translate a route's rules for the hosts that it shares with a listener."""
     found, names = Rules(), [*hosts]
     for number, rule in enumerate(route["spec"].get("rules") or [{}]):
         order = (*age(route), f"{number:04}")
         for given in rule.get("matches") or [_ANY]:
             before = len(found.unsupported)
-            made = _of_match(route, rule, given, _Place(listener, world, found.unsupported))
+            made = _of_match(route, rule, given, _RuleContext(listener, world, found.unsupported))
             found.served += len(found.unsupported) == before
             if made is not None:
                 found.routes += [_at(host, made, order) for host in names]
@@ -62,11 +62,11 @@ def rules(route: Object, listener: Listener, hosts: Iterable[str], world: World)
 
 
 @dataclass(frozen=True)
-class _Place:
+class _RuleContext:
     """The context of a rule, and the list that collects unsupported features."""
 
     listener: Listener
-    world: World
+    world: Snapshot
     unsupported: list[str]
 
 
@@ -74,7 +74,7 @@ def _at(host: str, route: Route, order: tuple[str, ...]) -> Route:
     return replace(route, match=replace(route.match, host=host, deep=True), age=order)
 
 
-def _of_match(route: Object, rule: Object, given: Object, place: _Place) -> Route | None:
+def _of_match(route: Object, rule: Object, given: Object, place: _RuleContext) -> Route | None:
     """Translate one match, or return None if its requests cannot be distinguished."""
     try:
         match = _match(given)
@@ -82,20 +82,20 @@ def _of_match(route: Object, rule: Object, given: Object, place: _Place) -> Rout
             place.listener.entry, match, ((1, _INVALID),), owner=Owner.of("HTTPRoute", route)
         )
         checks.check(made)
-    except (Unsupported, Unfit) as error:
+    except (Unsupported, UnusableText) as error:
         place.unsupported.append(str(error))
         return None
     try:
         served = replace(made, backends=_backends(route, rule, match, place))
         checks.check(served)
-    except (Unsupported, Unfit) as error:
+    except (Unsupported, UnusableText) as error:
         place.unsupported.append(str(error))
         return made
     return served
 
 
 def _backends(
-    route: Object, rule: Object, match: Match, place: _Place
+    route: Object, rule: Object, match: Match, place: _RuleContext
 ) -> tuple[tuple[int, Backend], ...]:
     prefix = "" if match.exact else match.path
     done = tuple(actions(rule.get("filters") or [], prefix, place.listener))
@@ -106,7 +106,7 @@ def _backends(
 
 
 def _shares(
-    route: Object, rule: Object, world: World, done: tuple[Action, ...]
+    route: Object, rule: Object, world: Snapshot, done: tuple[Action, ...]
 ) -> Iterator[tuple[int, Backend]]:
     """Yield a rule's backends with their weights."""
     timeout_s = _timeout_s(rule.get("timeouts") or {})
@@ -119,10 +119,10 @@ def _shares(
         yield min(reference.get("weight", 1), _MAX_WEIGHT), found
 
 
-def backend(route: Object, reference: Object, world: World) -> tuple[Backend, Said | None]:
+def backend(route: Object, reference: Object, world: Snapshot) -> tuple[Backend, Condition | None]:
     """Resolve a backendRef. An invalid one becomes an error response, with a condition."""
     namespace = route["metadata"]["namespace"]
-    service = Other.of(reference, "Service", namespace)
+    service = ReferencedObject.of(reference, "Service", namespace)
     if service is None:
         return _refused("InvalidKind", f"{reference.get('kind')} {reference['name']} is no Service")
     if not world.grants_from("HTTPRoute", namespace, service):
@@ -136,8 +136,8 @@ def backend(route: Object, reference: Object, world: World) -> tuple[Backend, Sa
     return Backend(found), None
 
 
-def _refused(reason: str, message: str) -> tuple[Backend, Said]:
-    return _INVALID, Said("ResolvedRefs", False, reason, message)
+def _refused(reason: str, message: str) -> tuple[Backend, Condition]:
+    return _INVALID, Condition("ResolvedRefs", False, reason, message)
 
 
 def _match(given: Object) -> Match:

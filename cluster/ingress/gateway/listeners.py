@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cluster.ingress.gateway.said import Said, holds
-from cluster.ingress.gateway.world import GROUP, Other, World
+from cluster.ingress.gateway.said import Condition, holds
+from cluster.ingress.gateway.world import GROUP, ReferencedObject, Snapshot
 from cluster.ingress.references import Missing, key_pair
 from cluster.ingress.registration import front_of
 from cluster.ingress.routes import Certificate, Entry, Owner
@@ -29,7 +29,7 @@ class Listener:
 
     gateway: Object
     spec: Object
-    said: tuple[Said, ...]
+    said: tuple[Condition, ...]
     certificates: tuple[Certificate, ...] = ()
 
     @property
@@ -57,7 +57,7 @@ class Listener:
         has = any(each["kind"] == ROUTE and each.get("group", GROUP) == GROUP for each in wanted)
         return [{"group": GROUP, "kind": ROUTE}] if has else []
 
-    def allows(self, route: Object, world: World) -> bool:
+    def allows(self, route: Object, world: Snapshot) -> bool:
         allowed = (self.spec.get("allowedRoutes") or {}).get("namespaces") or {}
         namespace = route["metadata"]["namespace"]
         match allowed.get("from", "Same"):
@@ -82,7 +82,7 @@ def _selects(selector: Object | None, namespace: Object | None) -> bool:
     return namespace is not None and found.matches(namespace["metadata"].get("labels"))
 
 
-def listeners(world: World) -> Iterator[Listener]:
+def listeners(world: Snapshot) -> Iterator[Listener]:
     """Yield the listeners of all our Gateways."""
     used = Counter[str]()
     for gateway in world.own_gateways:
@@ -94,41 +94,48 @@ def listeners(world: World) -> Iterator[Listener]:
                 yield _listener(gateway, spec, world, protocols)
             else:
                 text = f"the Gateways of this namespace have more than {PORTS_MAX} ports; use fewer"
-                yield Listener(gateway, spec, (Said("Accepted", False, "PortUnavailable", text),))
+                yield Listener(
+                    gateway, spec, (Condition("Accepted", False, "PortUnavailable", text),)
+                )
 
 
-def _listener(gateway: Object, spec: Object, world: World, ports: dict[int, bool]) -> Listener:
+def _listener(gateway: Object, spec: Object, world: Snapshot, ports: dict[int, bool]) -> Listener:
     protocol, port = spec["protocol"], int(spec["port"])
     if protocol not in _PROTOCOLS:
         text = f"{protocol} is not served here: HTTP and HTTPS are"
-        return Listener(gateway, spec, (Said("Accepted", False, "UnsupportedProtocol", text),))
+        return Listener(gateway, spec, (Condition("Accepted", False, "UnsupportedProtocol", text),))
     secure = _PROTOCOLS[protocol]
     if ports.setdefault(port, secure) != secure:
         text = f"a listener with another protocol has port {port} already"
-        taken = Said("Accepted", False, "PortUnavailable", text)
-        return Listener(gateway, spec, (taken, Said("Conflicted", True, "ProtocolConflict", text)))
-    accepted = Said("Accepted", True, "Accepted"), Said("Conflicted", False, "NoConflicts")
+        taken = Condition("Accepted", False, "PortUnavailable", text)
+        return Listener(
+            gateway, spec, (taken, Condition("Conflicted", True, "ProtocolConflict", text))
+        )
+    accepted = (
+        Condition("Accepted", True, "Accepted"),
+        Condition("Conflicted", False, "NoConflicts"),
+    )
     certificates, problems = _certificates(gateway, spec, world) if secure else ([], [])
     problems += _wrong_kinds(spec)
-    resolved = problems[0] if problems else Said("ResolvedRefs", True, "ResolvedRefs")
+    resolved = problems[0] if problems else Condition("ResolvedRefs", True, "ResolvedRefs")
     return Listener(gateway, spec, (*accepted, resolved), tuple(certificates))
 
 
-def _wrong_kinds(spec: Object) -> list[Said]:
+def _wrong_kinds(spec: Object) -> list[Condition]:
     kinds = (spec.get("allowedRoutes") or {}).get("kinds") or ()
     wrong = [each["kind"] for each in kinds if each["kind"] != ROUTE]
     text = f"{', '.join(wrong)}: only {ROUTE} is served here"
-    return [Said("ResolvedRefs", False, "InvalidRouteKinds", text)] if wrong else []
+    return [Condition("ResolvedRefs", False, "InvalidRouteKinds", text)] if wrong else []
 
 
 def _certificates(
-    gateway: Object, spec: Object, world: World
-) -> tuple[list[Certificate], list[Said]]:
+    gateway: Object, spec: Object, world: Snapshot
+) -> tuple[list[Certificate], list[Condition]]:
     """Return a listener's valid certificates, and conditions for the invalid ones."""
     tls, found, problems = spec.get("tls") or {}, [], []
     if tls.get("mode", "Terminate") != "Terminate":
         text = f"TLS mode {tls['mode']} is not served here: Terminate is"
-        return [], [Said("ResolvedRefs", False, "InvalidCertificateRef", text)]
+        return [], [Condition("ResolvedRefs", False, "InvalidCertificateRef", text)]
     for reference in tls.get("certificateRefs") or ():
         try:
             found.append(_certificate(gateway, spec, reference, world))
@@ -140,12 +147,12 @@ def _certificates(
 class _Refused(Exception):
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
-        self.said = Said("ResolvedRefs", False, reason, message)
+        self.said = Condition("ResolvedRefs", False, reason, message)
 
 
-def _certificate(gateway: Object, spec: Object, reference: Object, world: World) -> Certificate:
+def _certificate(gateway: Object, spec: Object, reference: Object, world: Snapshot) -> Certificate:
     namespace = gateway["metadata"]["namespace"]
-    secret = Other.of(reference, "Secret", namespace)
+    secret = ReferencedObject.of(reference, "Secret", namespace)
     if secret is None:
         raise _Refused("InvalidCertificateRef", f"{reference.get('kind')} is no Secret")
     if not world.grants_from("Gateway", namespace, secret):

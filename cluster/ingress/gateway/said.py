@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class Said(NamedTuple):
+class Condition(NamedTuple):
     """A condition. `reason` is one that the Gateway API defines for this type."""
 
     type: str
@@ -14,5 +14,5 @@ class Said(NamedTuple):
     message: str = ""
 
 
-def holds(said: tuple[Said, ...], type_: str) -> bool:
+def holds(said: tuple[Condition, ...], type_: str) -> bool:
     return any(each.type == type_ and each.is_true for each in said)

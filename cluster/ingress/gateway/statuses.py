@@ -5,9 +5,9 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable, Sequence
 
-from cluster.ingress.gateway.attachment import Attached
+from cluster.ingress.gateway.attachment import AttachmentResult
 from cluster.ingress.gateway.listeners import Listener
-from cluster.ingress.gateway.said import Said, holds
+from cluster.ingress.gateway.said import Condition, holds
 from cluster.ingress.gateway.world import CONTROLLER
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
@@ -16,12 +16,16 @@ from cluster.machinery.rejection_reports import Report
 
 def of_class(gateway_class: Object, now_s: float) -> Object:
     status = copy.deepcopy(gateway_class.get("status") or {})
-    said = [Said("Accepted", True, "Accepted")]
+    said = [Condition("Accepted", True, "Accepted")]
     return status | {"conditions": _conditions(gateway_class, status, said, now_s)}
 
 
 def of_gateway(
-    gateway: Object, found: Attached, reached: Sequence[Object], report: Report | None, now_s: float
+    gateway: Object,
+    found: AttachmentResult,
+    reached: Sequence[Object],
+    report: Report | None,
+    now_s: float,
 ) -> Object:
     """`reached`: its load balancers' addresses. `report`: certificates that a node rejects."""
     key, old = meta.key(gateway), gateway.get("status") or {}
@@ -48,7 +52,7 @@ def of_gateway(
     }
 
 
-def of_route(route: Object, found: Attached, report: Report | None, now_s: float) -> Object:
+def of_route(route: Object, found: AttachmentResult, report: Report | None, now_s: float) -> Object:
     """Build an HTTPRoute's status, keeping the entries of other controllers."""
     old = (route.get("status") or {}).get("parents") or []
     others = [each for each in old if each.get("controllerName") != CONTROLLER]
@@ -61,31 +65,31 @@ def of_route(route: Object, found: Attached, report: Report | None, now_s: float
     return {"parents": [*others, *mine]}
 
 
-def _on_nodes(said: Sequence[Said], report: Report | None) -> Sequence[Said]:
+def _on_nodes(said: Sequence[Condition], report: Report | None) -> Sequence[Condition]:
     """Return the conditions of a route, which is not accepted while a node rejects it."""
     if report is None or not holds(tuple(said), "Accepted"):
         return said
     others = (each for each in said if each.type not in ("Accepted", "PartiallyInvalid"))
-    return [Said("Accepted", False, "UnsupportedValue", report.message), *others]
+    return [Condition("Accepted", False, "UnsupportedValue", report.message), *others]
 
 
-def _accepted(mine: Sequence[Listener]) -> Said:
+def _accepted(mine: Sequence[Listener]) -> Condition:
     wrong = [each.spec["name"] for each in mine if not each.is_served]
     if not wrong:
-        return Said("Accepted", True, "Accepted")
+        return Condition("Accepted", True, "Accepted")
     text = f"see the listeners {', '.join(wrong)}"
-    return Said("Accepted", len(wrong) < len(mine), "ListenersNotValid", text)
+    return Condition("Accepted", len(wrong) < len(mine), "ListenersNotValid", text)
 
 
-def _programmed(served: bool, reached: Sequence[Object], report: Report | None) -> Said:
+def _programmed(served: bool, reached: Sequence[Object], report: Report | None) -> Condition:
     if not served:
-        return Said("Programmed", False, "Invalid", "it cannot be served as it is")
+        return Condition("Programmed", False, "Invalid", "it cannot be served as it is")
     if report is not None:
-        return Said("Programmed", False, "Invalid", report.message)
+        return Condition("Programmed", False, "Invalid", report.message)
     if not reached:
         text = "no node serves it yet (apt install haproxy), or there is no load balancer"
-        return Said("Programmed", False, "AddressNotAssigned", text)
-    return Said("Programmed", True, "Programmed")
+        return Condition("Programmed", False, "AddressNotAssigned", text)
+    return Condition("Programmed", True, "Programmed")
 
 
 def _address(reached: Object) -> Object:
@@ -94,7 +98,7 @@ def _address(reached: Object) -> Object:
     return {"type": "Hostname", "value": reached["hostname"]}
 
 
-def _conditions(obj: Object, old: Object, said: Iterable[Said], now_s: float) -> list[Object]:
+def _conditions(obj: Object, old: Object, said: Iterable[Condition], now_s: float) -> list[Object]:
     """Build conditions, keeping the transition times of those that have not changed."""
     known = {each["type"]: each for each in old.get("conditions") or ()}
     found: Object = {"status": {"conditions": []}}

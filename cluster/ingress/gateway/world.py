@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from cluster.ingress.references import Known, Objects
+from cluster.ingress.references import Objects, ReferenceTargets
 from cluster.machinery.isolation import age
 from cluster.machinery.meta import Object
 
@@ -15,13 +15,13 @@ CONTROLLER = "raykube.dev/gateway"
 
 
 @dataclass(frozen=True)
-class World:
+class Snapshot:
     classes: Sequence[Object]
     gateways: Sequence[Object]
     routes: Sequence[Object]
     grants: Sequence[Object]
     namespaces: Objects
-    known: Known
+    known: ReferenceTargets
 
     @property
     def own_gateways(self) -> list[Object]:
@@ -30,7 +30,7 @@ class World:
         found = [each for each in self.gateways if each["spec"].get("gatewayClassName") in ours]
         return sorted(found, key=age)
 
-    def grants_from(self, kind: str, namespace: str, other: Other) -> bool:
+    def grants_from(self, kind: str, namespace: str, other: ReferencedObject) -> bool:
         """Whether a Gateway or HTTPRoute in `namespace` may refer to the object `other`."""
         if namespace == other.namespace:
             return True
@@ -43,7 +43,7 @@ class World:
 
 
 @dataclass(frozen=True)
-class Other:
+class ReferencedObject:
     """A referenced Service or Secret."""
 
     kind: str
@@ -51,7 +51,7 @@ class Other:
     name: str
 
     @classmethod
-    def of(cls, reference: Object, kind: str, namespace: str) -> Other | None:
+    def of(cls, reference: Object, kind: str, namespace: str) -> ReferencedObject | None:
         """Parse a reference, or return None unless it has the expected (and default) `kind`."""
         if reference.get("group") or reference.get("kind", kind) != kind:
             return None
@@ -66,7 +66,7 @@ def is_ours(gateway_class: Object) -> bool:
     return bool(gateway_class["spec"].get("controllerName") == CONTROLLER)
 
 
-def _has(targets: Iterable[Object], other: Other) -> bool:
+def _has(targets: Iterable[Object], other: ReferencedObject) -> bool:
     return any(
         not each.get("group")
         and each["kind"] == other.kind

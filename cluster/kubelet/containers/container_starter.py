@@ -15,7 +15,7 @@ from cluster.kubelet.devices.claims import DevicesNotReady
 from cluster.kubelet.images.manager import Request
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import pod_status
-from cluster.kubelet.pods.cancellation import Stopping
+from cluster.kubelet.pods.cancellation import StopSignal
 from cluster.kubelet.pods.pod_inputs import Objects, PodInputs
 from cluster.kubelet.pods.pod_worker import Start
 from cluster.kubelet.pods.user_ranges import UsersExhausted
@@ -40,7 +40,7 @@ class ContainerStarter:
         resizer: Resizer,
         tell: Tell,
         retry: Callable[[str], None],
-        stopping: Stopping,
+        stopping: StopSignal,
     ) -> None:
         self._node, self._inputs, self._resizer = node, inputs, resizer
         self._tell, self._retry, self._stopping = tell, retry, stopping

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from cluster.kubelet.pods.cancellation import Stopped, Stopping
+from cluster.kubelet.pods.cancellation import Stopped, StopSignal
 from cluster.kubelet.probing.handlers import HandlerFailed, Handlers
 from cluster.machinery.meta import Object
 
 
 async def run(
-    handlers: Handlers, container: Object, container_id: str, pod_ip: str, stopping: Stopping
+    handlers: Handlers, container: Object, container_id: str, pod_ip: str, stopping: StopSignal
 ) -> str:
     """Run the hook and return its error, or "". `stopping` interrupts it."""
     action = container["lifecycle"]["postStart"]

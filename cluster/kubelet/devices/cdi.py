@@ -25,14 +25,14 @@ class UnknownDevices(Exception):
 
 
 @dataclass(frozen=True)
-class Found:
+class ResolvedEdits:
     """A container's edits in order, and the fields that are unsupported here."""
 
     edits: Sequence[Object]
     left_out: Sequence[str] = ()
 
 
-def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> Found:
+def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> ResolvedEdits:
     """Resolve device names. Specs of later directories take precedence. Raises UnknownDevices."""
     known: dict[str, tuple[Object, Object]] = {}
     for folder in specs:
@@ -47,7 +47,7 @@ def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> Found:
             general.append(id(spec))
             edits.append(spec.get("containerEdits") or {})
         edits.append(device.get("containerEdits") or {})
-    return Found([each for each in edits if each], _left_out(edits))
+    return ResolvedEdits([each for each in edits if each], _left_out(edits))
 
 
 def _unambiguous(specs: Iterable[Object]) -> dict[str, tuple[Object, Object]]:

@@ -14,7 +14,7 @@ class DevicesNotReady(Exception):
 
 
 @dataclass(frozen=True)
-class Wanted:
+class ClaimReference:
     """A claim that a pod uses. A claim from a template must be owned by the pod."""
 
     name: str
@@ -61,7 +61,7 @@ class Claim:
         return cls(found["namespace"], found["name"], found["uid"], drivers, pods)
 
 
-def of_pod(pod: Object) -> list[Wanted]:
+def of_pod(pod: Object) -> list[ClaimReference]:
     """Return a pod's claims. Raises DevicesNotReady if one has not been created yet."""
     found, names = [], pod_claims.names(pod)
     for each in pod["spec"].get("resourceClaims") or ():
@@ -70,9 +70,9 @@ def of_pod(pod: Object) -> list[Wanted]:
             full = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
             raise DevicesNotReady(f'pod "{full}": ResourceClaim not created yet')
         if name:  # An empty name means that the pod needs no claim.
-            found.append(Wanted(name, not each.get("resourceClaimName")))
+            found.append(ClaimReference(name, not each.get("resourceClaimName")))
     if told := pod_claims.of_extended_resources(pod):
-        found.append(Wanted(told["resourceClaimName"], is_made_for_pod=False))
+        found.append(ClaimReference(told["resourceClaimName"], is_made_for_pod=False))
     return found
 
 
@@ -85,7 +85,7 @@ def extended(pod: Object, container: Object) -> list[tuple[str, str]]:
     ]
 
 
-def checked(pod: Object, claim: Object, wanted: Wanted) -> Claim:
+def checked(pod: Object, claim: Object, wanted: ClaimReference) -> Claim:
     """Return the claim to prepare. Raises DevicesNotReady unless allocated for this pod."""
     metadata, uid = claim["metadata"], pod["metadata"]["uid"]
     status = claim.get("status") or {}

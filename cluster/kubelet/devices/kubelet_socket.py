@@ -14,7 +14,7 @@ from typing import Any
 
 from actors.seams.clock import Clock
 from actors.tasks import Tasks
-from cluster.csi.sockets import Place
+from cluster.csi.sockets import SocketAddress
 from cluster.streaming.link import Link, relay
 
 Methods = Mapping[str, tuple[Any, Callable[[Any], Awaitable[Any]]]]
@@ -41,7 +41,7 @@ class KubeletSocket:
     async def _listen(self) -> None:
         os.makedirs(self._folder, mode=0o750, exist_ok=True)
         _remove_sockets(self._folder)
-        place = Place(os.path.join(self._folder, "kubelet.sock"))
+        place = SocketAddress(os.path.join(self._folder, "kubelet.sock"))
         loop = asyncio.get_running_loop()
         self._server = await loop.create_unix_server(self._accept, place.path)
         place.close()
@@ -62,7 +62,7 @@ class KubeletSocket:
         async with self._lock:
             if self._grpc is None:
                 self._grpc = await _serve(self._behind, self._service, self._methods)
-        place = Place(self._behind)
+        place = SocketAddress(self._behind)
         try:
             loop = asyncio.get_running_loop()
             _, backend = await loop.create_unix_connection(Link, place.path)
@@ -98,7 +98,7 @@ async def _serve(socket: str, service: str, methods: Methods) -> Any:
     server = grpc.aio.server()
     made = {name: handler(*method) for name, method in methods.items()}
     server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(service, made)])
-    place = Place(socket)
+    place = SocketAddress(socket)
     server.add_insecure_port(f"unix://{place.path}")
     await server.start()
     place.close()

@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 from cluster.client import Client, ClientError
 from cluster.kubelet.devices import claims
 from cluster.kubelet.devices.claim_records import ClaimRecords
-from cluster.kubelet.devices.claims import Claim, Device, DevicesNotReady, Wanted
+from cluster.kubelet.devices.claims import Claim, ClaimReference, Device, DevicesNotReady
 from cluster.kubelet.devices.dra_drivers import DraDrivers
 from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
@@ -43,7 +43,7 @@ class ResourceClaims:
             await self._prepare(uid, found)
         self._pods.add(uid)
 
-    async def _read(self, pod: Object, wanted: Wanted) -> Claim:
+    async def _read(self, pod: Object, wanted: ClaimReference) -> Claim:
         namespace = pod["metadata"]["namespace"]
         try:
             claim = await self._client.find(CLAIMS, wanted.name, namespace)

@@ -11,22 +11,22 @@ _ENTRIES_MAX = 200_000
 
 
 @dataclass(frozen=True)
-class Taken:
+class DiskFootprint:
     size_bytes: int = 0
     inodes: int = 0
 
-    def __add__(self, other: Taken) -> Taken:
-        return Taken(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
+    def __add__(self, other: DiskFootprint) -> DiskFootprint:
+        return DiskFootprint(self.size_bytes + other.size_bytes, self.inodes + other.inodes)
 
 
-def of_folder(path: str) -> Taken:
+def of_folder(path: str) -> DiskFootprint:
     """Measure a directory, or return zeros if it is missing. Hard links count once."""
     size = inodes = 0
     seen: set[int] = set()
     try:
         device = os.lstat(path).st_dev
     except OSError:
-        return Taken()
+        return DiskFootprint()
     waiting = [path]
     while waiting and inodes < _ENTRIES_MAX:
         try:
@@ -46,4 +46,4 @@ def of_folder(path: str) -> Taken:
                 seen.add(found.st_ino)
             size += found.st_blocks * _BLOCK_BYTES
             inodes += 1
-    return Taken(size, inodes)
+    return DiskFootprint(size, inodes)

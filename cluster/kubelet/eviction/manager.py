@@ -13,10 +13,10 @@ from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.kubelet.eviction import local_storage, measured, ranking
-from cluster.kubelet.eviction.disk import Taken
+from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.ranking import Candidate
-from cluster.kubelet.eviction.thresholds import CONDITIONS, RESOURCES, Observed, Threshold
+from cluster.kubelet.eviction.thresholds import CONDITIONS, RESOURCES, SignalValue, Threshold
 from cluster.kubelet.runtimes.base import Runtime, Usage
 from cluster.machinery.meta import Object
 
@@ -64,7 +64,7 @@ class EvictionManager:
         data_dir: str,
         runtime: Runtime,
         runners: Callable[[], Sequence[Endable]],
-        observe: Callable[[], Mapping[str, Observed]],
+        observe: Callable[[], Mapping[str, SignalValue]],
         on_conditions: Callable[[], Awaitable[None]],
         reclaim: Callable[[], Awaitable[None]],
     ) -> None:
@@ -135,7 +135,9 @@ class EvictionManager:
         found = await asyncio.to_thread(self._observe)
         return not due.is_met(found[due.signal], before=True)
 
-    def _evict_one(self, candidates: Sequence[Candidate], due: Threshold, found: Observed) -> None:
+    def _evict_one(
+        self, candidates: Sequence[Candidate], due: Threshold, found: SignalValue
+    ) -> None:
         runners = {runner.uid: runner for runner in self._runners()}
         for each in ranking.ranked(candidates, RESOURCES[due.signal]):
             runner = runners.get(each.pod["metadata"]["uid"])
@@ -160,7 +162,7 @@ class EvictionManager:
                 runner.end(REASON, text, self._settings.grace_max_s)
                 self._counts[signal] += 1
                 continue
-            total = sum(volumes.values(), start=Taken())
+            total = sum(volumes.values(), start=DiskFootprint())
             found.append(measured.candidate(runner.pod, self._usages(runner, usage), total, layers))
         return found
 

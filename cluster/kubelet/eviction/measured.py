@@ -6,27 +6,27 @@ import os
 from collections.abc import Mapping
 
 from cluster.kubelet.containers import container_config
-from cluster.kubelet.eviction.disk import Taken, of_folder
+from cluster.kubelet.eviction.disk import DiskFootprint, of_folder
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.ranking import Candidate
-from cluster.kubelet.eviction.thresholds import Observed
+from cluster.kubelet.eviction.thresholds import SignalValue
 from cluster.kubelet.runtimes.base import Usage
 from cluster.kubelet.stats import node_usage
 from cluster.machinery.meta import Object
 
 
-def signals(data_dir: str, image_dir: str = "") -> dict[str, Observed]:
+def signals(data_dir: str, image_dir: str = "") -> dict[str, SignalValue]:
     """Read the signals of the host, the kubelet's file system and the image file system."""
     node = node_usage.read(data_dir)
-    found = {"memory.available": Observed(node.available_bytes, node.memory_bytes)}
+    found = {"memory.available": SignalValue(node.available_bytes, node.memory_bytes)}
     limit = node.processes_max
-    found["pid.available"] = Observed(max(0, limit - _threads()), limit)
+    found["pid.available"] = SignalValue(max(0, limit - _threads()), limit)
     for name, folder in (("nodefs", data_dir), ("imagefs", image_dir or data_dir)):
         disk = os.statvfs(folder)
         size = disk.f_frsize
-        found[f"{name}.available"] = Observed(disk.f_bavail * size, disk.f_blocks * size)
+        found[f"{name}.available"] = SignalValue(disk.f_bavail * size, disk.f_blocks * size)
         if disk.f_files:  # Not every file system counts inodes.
-            found[f"{name}.inodesFree"] = Observed(disk.f_favail, disk.f_files)
+            found[f"{name}.inodesFree"] = SignalValue(disk.f_favail, disk.f_files)
     return found
 
 
@@ -36,12 +36,15 @@ def _threads() -> int:
 
 
 def candidate(
-    pod: Object, usages: Mapping[str, Usage], volumes: Taken, layers: Mapping[str, Taken]
+    pod: Object,
+    usages: Mapping[str, Usage],
+    volumes: DiskFootprint,
+    layers: Mapping[str, DiskFootprint],
 ) -> Candidate:
     """Build an eviction candidate. `usages` and `layers` are keyed by container name."""
     containers: dict[str, dict[str, int]] = {}
     for name in {*usages, *layers}:
-        usage, layer = usages.get(name, Usage()), layers.get(name, Taken())
+        usage, layer = usages.get(name, Usage()), layers.get(name, DiskFootprint())
         containers[name] = {
             "memory": usage.working_set_bytes,
             "pids": usage.processes,
@@ -55,7 +58,7 @@ def candidate(
     return Candidate(pod, total, containers)
 
 
-def volumes(data_dir: str, pod: Object) -> dict[str, Taken]:
+def volumes(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
     """Measure a pod's disk-backed emptyDirs by volume name. Others count as memory."""
     found = {}
     folder = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "volumes", "emptyDir")
@@ -65,7 +68,7 @@ def volumes(data_dir: str, pod: Object) -> dict[str, Taken]:
     return found
 
 
-def layers(data_dir: str, pod: Object) -> dict[str, Taken]:
+def layers(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
     """Measure each container's writable layer and logs."""
     found = {}
     logs = container_config.log_folder(data_dir, pod)
@@ -76,7 +79,9 @@ def layers(data_dir: str, pod: Object) -> dict[str, Taken]:
     return found
 
 
-def disk_usage(volumes: Mapping[str, Taken], layers: Mapping[str, Taken]) -> DiskUsage:
+def disk_usage(
+    volumes: Mapping[str, DiskFootprint], layers: Mapping[str, DiskFootprint]
+) -> DiskUsage:
     return DiskUsage(
         {name: taken.size_bytes for name, taken in volumes.items()},
         {name: taken.size_bytes for name, taken in layers.items()},

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cluster.kubelet.eviction.thresholds import CONDITIONS, Observed, Threshold
+from cluster.kubelet.eviction.thresholds import CONDITIONS, SignalValue, Threshold
 
-Observations = Mapping[str, Observed]
+Observations = Mapping[str, SignalValue]
 
 
 @dataclass(frozen=True)

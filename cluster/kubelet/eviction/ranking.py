@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.kubelet.eviction.local_storage import binary
-from cluster.kubelet.eviction.thresholds import RESOURCES, Observed, Threshold
+from cluster.kubelet.eviction.thresholds import RESOURCES, SignalValue, Threshold
 from cluster.kubelet.pods import admission
 from cluster.machinery.meta import Object
 
@@ -47,7 +47,7 @@ def ranked(candidates: Sequence[Candidate], resource: str) -> list[Candidate]:
     return sorted(candidates, key=key)
 
 
-def message(candidate: Candidate, threshold: Threshold, found: Observed) -> str:
+def message(candidate: Candidate, threshold: Threshold, found: SignalValue) -> str:
     resource = RESOURCES[threshold.signal]
     limit = _quantity(threshold.limit(found.capacity), resource)
     text = (

@@ -35,7 +35,7 @@ DEFAULT_HARD = {
 
 
 @dataclass(frozen=True)
-class Observed:
+class SignalValue:
     """The value of one signal, in bytes or as a count."""
 
     available: int
@@ -59,7 +59,7 @@ class Threshold:
     def limit(self, capacity: int) -> int:
         return _amount(self.text, capacity)
 
-    def is_met(self, found: Observed, *, before: bool) -> bool:
+    def is_met(self, found: SignalValue, *, before: bool) -> bool:
         """Whether the threshold is met. `before` says whether it was met in the last pass."""
         limit = self.limit(found.capacity)
         if before:

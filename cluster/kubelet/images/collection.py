@@ -57,7 +57,7 @@ class Disk:
 
 
 @dataclass(frozen=True)
-class Seen:
+class ImageUsage:
     """When an image was first seen on this node, and when it was last used (0 for never)."""
 
     first_s: float
@@ -73,20 +73,20 @@ def is_used(image: Image, in_use: Collection[str]) -> bool:
 
 
 def update(
-    seen: Mapping[str, Seen], images: Sequence[Image], in_use: Collection[str], now_s: float
-) -> dict[str, Seen]:
+    seen: Mapping[str, ImageUsage], images: Sequence[Image], in_use: Collection[str], now_s: float
+) -> dict[str, ImageUsage]:
     """Return the updated records of the current images."""
     found = {}
     for image in images:
-        old = seen.get(image.id) or Seen(now_s)
-        found[image.id] = Seen(old.first_s, now_s if is_used(image, in_use) else old.used_s)
+        old = seen.get(image.id) or ImageUsage(now_s)
+        found[image.id] = ImageUsage(old.first_s, now_s if is_used(image, in_use) else old.used_s)
     return found
 
 
 def choose(
     images: Sequence[Image],
     in_use: Collection[str],
-    seen: Mapping[str, Seen],
+    seen: Mapping[str, ImageUsage],
     now_s: float,
     min_age_s: float,
     unused_s: float = 0.0,
@@ -112,7 +112,7 @@ class ImageCollector:
     ) -> None:
         self._service, self._clock, self._disk = service, clock, disk
         self._thresholds, self._tell, self._records = thresholds, tell, records
-        self._seen: dict[str, Seen] = {}
+        self._seen: dict[str, ImageUsage] = {}
         self._tasks = Tasks(clock)
 
     def start(self) -> None:

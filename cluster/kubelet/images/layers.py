@@ -74,7 +74,7 @@ class Bounds:
 
 
 @dataclass
-class Unpacked:
+class UnpackTotals:
     """Totals of an unpacking. `skipped` counts devices and names that are invalid on disk."""
 
     size_bytes: int = 0
@@ -91,7 +91,7 @@ class _Member(tarfile.TarInfo):
         return super()._proc_member(tar)  # type: ignore[misc, no-any-return]
 
 
-class _Hashing(io.RawIOBase):
+class _HashingReader(io.RawIOBase):
     """A stream wrapper that computes the digest and the length."""
 
     def __init__(self, source: IO[bytes], size_bytes_max: int) -> None:
@@ -127,13 +127,13 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 
 
 def unpack(
-    layer: IO[bytes], root: str, bounds: Bounds, so_far: Unpacked, diff_id: str = ""
+    layer: IO[bytes], root: str, bounds: Bounds, so_far: UnpackTotals, diff_id: str = ""
 ) -> None:
     """Apply one layer to `root`. Raises BadImage, also if its digest is not `diff_id`."""
     try:
         # Allow for tar headers and padding in addition to the file contents.
         most = (bounds.size_bytes - so_far.size_bytes) + (bounds.entries + 1) * 2048
-        stream = _Hashing(decompressed(layer), most)
+        stream = _HashingReader(decompressed(layer), most)
         with (
             _opened(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) as descriptor,
             tarfile.open(fileobj=stream, mode="r|", tarinfo=_Member, errorlevel=2) as tar,
@@ -175,7 +175,9 @@ class _Entry:
 
 
 class _Layer:
-    def __init__(self, tar: tarfile.TarFile, root: int, bounds: Bounds, so_far: Unpacked) -> None:
+    def __init__(
+        self, tar: tarfile.TarFile, root: int, bounds: Bounds, so_far: UnpackTotals
+    ) -> None:
         self._tar, self._root, self._bounds, self._so_far = tar, root, bounds, so_far
         self._own: set[tuple[str, ...]] = set()
         """Paths that this layer wrote, and their parents. Whiteouts do not remove these paths."""

@@ -38,7 +38,7 @@ HOST_FILES = ("never", "offline", "always")
 
 
 @dataclass(frozen=True)
-class Prepared:
+class UnpackedImage:
     """An unpacked image. It is kept until the caller closes the descriptor `lock`."""
 
     root: str
@@ -116,7 +116,7 @@ class LocalImages:
         stored = self._find(reference, name)
         return HOST_IMAGE if stored is None else _image(stored)
 
-    async def prepare(self, reference: str) -> Prepared | None:
+    async def prepare(self, reference: str) -> UnpackedImage | None:
         """Unpack and lock an image, or return None if it is not present. Raises PullFailed."""
         stored = self._find(reference, _parse(reference)) if reference else None
         if stored is None:
@@ -125,7 +125,7 @@ class LocalImages:
             lock = await self._use(stored)
         except (BadImage, OSError) as error:
             raise PullFailed(f"failed to unpack image {reference!r}: {error}") from None
-        return Prepared(
+        return UnpackedImage(
             root=self.roots.root(stored.image_id),
             lock_path=os.path.join(self.roots.path(stored.image_id), "lock"),
             lock=lock,

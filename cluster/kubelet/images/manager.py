@@ -91,7 +91,7 @@ class Request:
 
 
 @dataclass(frozen=True)
-class _Failed:
+class _PullBackoff:
     message: str
     until_s: float
     delay_s: float
@@ -119,7 +119,7 @@ class ImageManager:
         self._access, self._clock, self._limits = access, clock, limits
         self._tasks = Tasks(clock)
         self._pulls: dict[tuple[str, str, int], asyncio.Task[tuple[Image, float]]] = {}
-        self._failed: dict[tuple[str, str], _Failed] = {}
+        self._failed: dict[tuple[str, str], _PullBackoff] = {}
 
     async def ensure(self, request: Request, tell: Tell) -> Image:
         """Return the image once the pull policy is satisfied. Raises ImageNotReady."""
@@ -167,7 +167,7 @@ class ImageManager:
         text = f'Back-off pulling image "{request.image}"'
         if not failed.told:
             tell("Normal", "BackOff", text)
-            told = _Failed(failed.message, failed.until_s, failed.delay_s, told=True)
+            told = _PullBackoff(failed.message, failed.until_s, failed.delay_s, told=True)
             self._failed[request.pod_uid, request.image] = told
         whole = f"{text}: ErrImagePull: {failed.message}"
         if not failed.told:
@@ -211,7 +211,7 @@ class ImageManager:
         place = (request.pod_uid, request.image)
         before = self._failed.get(place)
         delay_s = min(before.delay_s * 2, self._limits.max_s) if before else self._limits.initial_s
-        self._failed[place] = _Failed(cause, self._clock.wall() + delay_s, delay_s)
+        self._failed[place] = _PullBackoff(cause, self._clock.wall() + delay_s, delay_s)
         tell("Warning", "Failed", f'Failed to pull image "{request.image}": {cause}')
         return self._not_ready(tell, "ErrImagePull", cause, delay_s / 2)
 

@@ -16,7 +16,7 @@ import time
 import uuid
 from collections.abc import Iterator
 
-from cluster.kubelet.images.layers import Bounds, Unpacked, unpack
+from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 from cluster.kubelet.images.store import ImageStore, StoredImage
 from cluster.kubelet.runtimes import records
 
@@ -73,7 +73,7 @@ class Roots:
             os.makedirs(new, mode=0o700)
             os.chmod(new, 0o755)
             try:
-                so_far = Unpacked()
+                so_far = UnpackTotals()
                 for layer, diff_id in zip(image.layers, image.config.diff_ids, strict=True):
                     with open(self._store.path(layer.digest), "rb") as file:
                         unpack(file, new, self._bounds, so_far, diff_id)

@@ -112,7 +112,7 @@ def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:
     A pod that was deleted since it was selected is left out.
     """
     ranges = [ip_network(each) for each in ip_families.each(node.pod_cidr)]
-    routes: list[machine_routes.Routed[Any]] = [*machine_routes.table()]
+    routes: list[machine_routes.HostRoute[Any]] = [*machine_routes.table()]
     routes += machine_routes.table_ipv6()
     routes.sort(key=lambda route: (-route.to.prefixlen, route.link in _NO_LINKS))
     links = {}

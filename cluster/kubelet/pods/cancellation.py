@@ -11,7 +11,7 @@ class Stopped(Exception):
     """The operation was abandoned because the pod is stopping."""
 
 
-class Stopping:
+class StopSignal:
     def __init__(self) -> None:
         self.is_set = False
         self._scopes: set[asyncio.Timeout] = set()

@@ -29,9 +29,16 @@ from cluster.kubelet.devices.pod_devices import PodDevices
 from cluster.kubelet.images.manager import ImageNotReady
 from cluster.kubelet.node import Node
 from cluster.kubelet.pods import admission, pod_status, pod_worker
-from cluster.kubelet.pods.cancellation import Stopped, Stopping
+from cluster.kubelet.pods.cancellation import Stopped, StopSignal
 from cluster.kubelet.pods.pod_inputs import PodInputs
-from cluster.kubelet.pods.pod_worker import Decision, Ending, Kill, Observed, Start, StartFailure
+from cluster.kubelet.pods.pod_worker import (
+    Decision,
+    ForcedTermination,
+    Kill,
+    ObservedPod,
+    Start,
+    StartFailure,
+)
 from cluster.kubelet.pods.sandbox import AddressesExhausted
 from cluster.kubelet.probing.prober import ContainerProber
 from cluster.kubelet.runtimes import records
@@ -79,8 +86,8 @@ class PodRunner:
         self._refresh = True  # An adopted pod must watch its ConfigMaps and Secrets again.
         self._reclaimed = False
         self._settled = False
-        self._ending: Ending | None = None
-        self._stopping = Stopping()
+        self._ending: ForcedTermination | None = None
+        self._stopping = StopSignal()
         self._messages = TerminationMessages(node.data_dir, self.uid)
         warn = partial(self._event, "Warning")
         self._inputs = PodInputs(node, lambda: self.pod, self._messages, warn, self.end)
@@ -146,7 +153,7 @@ class PodRunner:
     def end(self, reason: str, message: str, grace_s: float) -> None:
         """Stop and fail the pod for a reason of the node. The first reason is kept."""
         if self._ending is None and not self._gone:
-            self._ending = Ending(reason, message, grace_s)
+            self._ending = ForcedTermination(reason, message, grace_s)
             self._stopping.set()
             self._event("Warning", reason, message)
             self.wake()
@@ -343,9 +350,9 @@ class PodRunner:
             metadata = metadata | {"deletionTimestamp": "gone"}
         return self.allocated_pod | {"status": status, "metadata": metadata}
 
-    def _observed(self) -> Observed:
+    def _observed(self) -> ObservedPod:
         runtime = self._node.runtime
-        return Observed(
+        return ObservedPod(
             containers=runtime.containers(self.uid),
             health={container_id: p.health for container_id, p in self._probers.items()},
             failures=self._failures | {name: _HELD for names in self._holds for name in names},
@@ -375,7 +382,7 @@ class PodRunner:
             is_first = starts and not observed.containers
             self._node.statuses.set(shown, self._status, _FIRST_S if is_first else 0.0)
 
-    def _event_once_back_off(self, pod: Object, observed: Observed, name: str) -> None:
+    def _event_once_back_off(self, pod: Object, observed: ObservedPod, name: str) -> None:
         old = {s["name"]: s for s in self._status.get("containerStatuses") or ()}
         state = (old.get(name) or {}).get("state") or {}
         if (state.get("waiting") or {}).get("reason") != "CrashLoopBackOff":

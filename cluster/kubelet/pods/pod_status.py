@@ -10,7 +10,7 @@ from cluster.kubelet.pods.pod_worker import (
     DEADLINE_MESSAGE,
     Decision,
     Object,
-    Observed,
+    ObservedPod,
     all_containers,
     app_containers,
     are_all_restarting,
@@ -32,7 +32,7 @@ IMAGE_IDS = {"process": "host://rootfs", "simulated": "simulated://image"}
 
 
 def build(
-    pod: Object, observed: Observed, decision: Decision, now_s: float, host_ips: Sequence[str]
+    pod: Object, observed: ObservedPod, decision: Decision, now_s: float, host_ips: Sequence[str]
 ) -> Object:
     """Build the kubelet's part of `status`. `decision` is the latest result of `decide`."""
     old = pod.get("status") or {}
@@ -73,7 +73,7 @@ def rejected(pod: Object, reason: str, message: str, now_s: float) -> Object:
     return status | meta.observed_generation(pod)
 
 
-def _verdict(pod: Object, observed: Observed, now_s: float) -> Object:
+def _verdict(pod: Object, observed: ObservedPod, now_s: float) -> Object:
     """Return the phase, and the reason and message of a pod-level failure."""
     old = pod.get("status") or {}
     if is_terminal(pod):
@@ -87,7 +87,7 @@ def _verdict(pod: Object, observed: Observed, now_s: float) -> Object:
     return {"phase": phase(pod, observed)}
 
 
-def phase(pod: Object, observed: Observed) -> str:
+def phase(pod: Object, observed: ObservedPod) -> str:
     """Derive the phase from the containers, like upstream's getPhase."""
     if are_all_restarting(pod, observed):
         return str((pod.get("status") or {}).get("phase") or "Pending")
@@ -115,13 +115,13 @@ def _phase_of_ended(pod: Object, ended: Sequence[Container]) -> str:
 
 
 def _statuses(
-    containers: Sequence[Object], pod: Object, observed: Observed, decision: Decision
+    containers: Sequence[Object], pod: Object, observed: ObservedPod, decision: Decision
 ) -> list[Object]:
     return [_container_status(container, pod, observed, decision) for container in containers]
 
 
 def _container_status(
-    container: Object, pod: Object, observed: Observed, decision: Decision
+    container: Object, pod: Object, observed: ObservedPod, decision: Decision
 ) -> Object:
     name = container["name"]
     attempts = observed.attempts(name)
@@ -163,14 +163,14 @@ def _is_done_step(last: Container | None) -> bool:
     return last is not None and not last.running and last.exit_code == 0
 
 
-def is_ready(container: Object, observed: Observed) -> bool:
+def is_ready(container: Object, observed: ObservedPod) -> bool:
     last = observed.latest(container["name"])
     health = observed.health.get(last.container_id) if last and last.running else None
     return health is not None and health.started and health.ready
 
 
 def _waiting(
-    container: Object, pod: Object, observed: Observed, decision: Decision
+    container: Object, pod: Object, observed: ObservedPod, decision: Decision
 ) -> Mapping[str, str] | None:
     """Return a container's waiting state, or None if its last attempt's state applies."""
     name = container["name"]
@@ -189,7 +189,7 @@ def _waiting(
     return None
 
 
-def _crash_loop(pod: Object, observed: Observed, name: str) -> Mapping[str, str]:
+def _crash_loop(pod: Object, observed: ObservedPod, name: str) -> Mapping[str, str]:
     entry = observed.backoffs.get(name)
     delay = f"{entry.delay_s:g}s" if entry else "0s"
     metadata = pod["metadata"]
@@ -218,7 +218,7 @@ def _state(container: Container | None, runtime: str) -> Object:
     return {"terminated": ended}
 
 
-def _conditions(pod: Object, observed: Observed, status: Object, now_s: float) -> list[Object]:
+def _conditions(pod: Object, observed: ObservedPod, status: Object, now_s: float) -> list[Object]:
     now = status["phase"]
     ready_containers = _containers_ready(pod, observed, now)
     wanted = [
@@ -239,7 +239,7 @@ def _conditions(pod: Object, observed: Observed, status: Object, now_s: float) -
     return [_with_times(pod, condition, now_s) for condition in wanted]
 
 
-def _all_restarting(pod: Object, observed: Observed, now: str) -> Object:
+def _all_restarting(pod: Object, observed: ObservedPod, now: str) -> Object:
     type_ = "AllContainersRestarting"
     if now in ("Succeeded", "Failed"):
         reason = "PodCompleted" if now == "Succeeded" else "PodFailed"
@@ -254,7 +254,7 @@ def _flag(type_: str, value: bool) -> Object:
     return {"type": type_, "status": "True" if value else "False"}
 
 
-def _initialized(pod: Object, observed: Observed, now: str) -> Object:
+def _initialized(pod: Object, observed: ObservedPod, now: str) -> Object:
     if now == "Succeeded":
         return _flag("Initialized", True) | {"reason": "PodCompleted"}
     if is_initialized(pod, observed):
@@ -272,7 +272,7 @@ def _initialized(pod: Object, observed: Observed, now: str) -> Object:
     return _flag("Initialized", False) | {"reason": "ContainersNotInitialized", "message": message}
 
 
-def _containers_ready(pod: Object, observed: Observed, now: str) -> Object:
+def _containers_ready(pod: Object, observed: ObservedPod, now: str) -> Object:
     """Return the status, reason and message of the ContainersReady condition."""
     if now == "Succeeded":
         return {"status": "False", "reason": "PodCompleted"}

@@ -42,7 +42,7 @@ class StartFailure:
 
 
 @dataclass(frozen=True)
-class Ending:
+class ForcedTermination:
     """The node is stopping the pod (eviction, shutdown). It then fails with this reason."""
 
     reason: str
@@ -51,7 +51,7 @@ class Ending:
 
 
 @dataclass(frozen=True)
-class Observed:
+class ObservedPod:
     """The observed state of a pod.
 
     `containers` holds all known attempts, oldest first. `health` is keyed by container ID, and the
@@ -65,7 +65,7 @@ class Observed:
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)
     pod_ips: Sequence[str] = ()
     runtime: str = "process"
-    ending: Ending | None = None
+    ending: ForcedTermination | None = None
     allocated: AllocatedResources | None = None
     devices: Mapping[str, Sequence[Object]] = field(default_factory=dict)
     """The device status entries by container name."""
@@ -193,7 +193,7 @@ def _restarts_all(container: Object, ended: Container) -> bool:
     return first.get("action") == RESTART_ALL
 
 
-def _all_restart_at_s(pod: Object, observed: Observed) -> float:
+def _all_restart_at_s(pod: Object, observed: ObservedPod) -> float:
     """Return when a container last triggered a restart of all, or -inf if none did."""
     ends = [
         ended.finished_at_s
@@ -204,7 +204,7 @@ def _all_restart_at_s(pod: Object, observed: Observed) -> float:
     return max(ends, default=-math.inf)
 
 
-def after_restart_of_all(pod: Object, observed: Observed) -> Observed:
+def after_restart_of_all(pod: Object, observed: ObservedPod) -> ObservedPod:
     """Return the state since the last restart of all containers, if there was one."""
     since_s = _all_restart_at_s(pod, observed) if may_restart_all(pod) else -math.inf
     if since_s == -math.inf:
@@ -214,13 +214,13 @@ def after_restart_of_all(pod: Object, observed: Observed) -> Observed:
     return replace(observed, containers=later, before=before)
 
 
-def are_all_restarting(pod: Object, observed: Observed) -> bool:
+def are_all_restarting(pod: Object, observed: ObservedPod) -> bool:
     """Whether a restart of all containers is still in progress."""
     later = after_restart_of_all(pod, observed)
     return any(later.latest(name) is None for name in later.before)
 
 
-def is_initialized(pod: Object, observed: Observed) -> bool:
+def is_initialized(pod: Object, observed: ObservedPod) -> bool:
     """Whether an app container has started, or the last init container is done.
 
     A sidecar is done once it has started. Earlier init containers were done before the last began.
@@ -230,14 +230,14 @@ def is_initialized(pod: Object, observed: Observed) -> bool:
     return all(_is_done(container, observed) for container in init_containers(pod)[-1:])
 
 
-def _is_done(container: Object, observed: Observed) -> bool:
+def _is_done(container: Object, observed: ObservedPod) -> bool:
     if is_sidecar(container):
         return observed.is_started(container["name"])
     last = observed.latest(container["name"])
     return last is not None and not last.running and last.exit_code == 0
 
 
-def init_failed(pod: Object, observed: Observed) -> bool:
+def init_failed(pod: Object, observed: ObservedPod) -> bool:
     """Whether an init container has failed and will not be restarted."""
     if is_initialized(pod, observed):
         return False
@@ -250,7 +250,7 @@ def init_failed(pod: Object, observed: Observed) -> bool:
     return False
 
 
-def is_complete(pod: Object, observed: Observed) -> bool:
+def is_complete(pod: Object, observed: ObservedPod) -> bool:
     """Whether all app containers have exited for good, or can never start."""
     if init_failed(pod, observed):
         return True
@@ -288,7 +288,9 @@ def grace_period_s(pod: Object) -> float:
     return 30.0 if grace is None else float(grace)
 
 
-def decide(pod: Object, observed: Observed, now_s: float, limits: Limits | None = None) -> Decision:
+def decide(
+    pod: Object, observed: ObservedPod, now_s: float, limits: Limits | None = None
+) -> Decision:
     """Return the next step for a pod at the wall time `now_s`."""
     if observed.ending or must_stop(pod, now_s):
         return _stop(pod, observed, list(observed.containers), "Stopping container {}")
@@ -306,7 +308,7 @@ def must_stop(pod: Object, now_s: float) -> bool:
 
 
 def _stop(
-    pod: Object, observed: Observed, containers: Sequence[Container], message: str
+    pod: Object, observed: ObservedPod, containers: Sequence[Container], message: str
 ) -> Decision:
     """Stop all regular containers together, and then the sidecars in reverse order."""
     running = [container for container in containers if container.running]
@@ -326,7 +328,7 @@ def _stop(
 class _Sync:
     """One pass over a pod that should be running. It collects actions and a wake-up time."""
 
-    def __init__(self, pod: Object, observed: Observed, now_s: float, limits: Limits) -> None:
+    def __init__(self, pod: Object, observed: ObservedPod, now_s: float, limits: Limits) -> None:
         self._pod = pod
         self._observed = observed
         self._now_s = now_s

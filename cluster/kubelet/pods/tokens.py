@@ -24,7 +24,7 @@ def reference(source: Object) -> tuple[str, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _CachedToken:
     token: Object
     renew_s: float
 
@@ -34,7 +34,7 @@ class Tokens:
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client, self._seams = client, seams
-        self._held: dict[str, dict[str, _Held]] = {}
+        self._held: dict[str, dict[str, _CachedToken]] = {}
 
     async def get(self, pod: Object, name: str) -> Object:
         """Return a TokenRequest with a valid token. Raises ApiError or ClientError."""
@@ -51,7 +51,7 @@ class Tokens:
     def forget(self, uid: str) -> None:
         self._held.pop(uid, None)
 
-    async def _request(self, pod: Object, name: str) -> _Held:
+    async def _request(self, pod: Object, name: str) -> _CachedToken:
         seconds, _, audience = name.partition(" ")
         metadata = pod["metadata"]
         bound = {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"]}
@@ -68,4 +68,4 @@ class Tokens:
         now_s = self._seams.clock.wall()
         life_s = meta.parse_time(answer["status"]["expirationTimestamp"]) - now_s
         jitter = self._seams.randomness.uniform(0.95, 1.0)
-        return _Held(answer, now_s + min(life_s * OLD, MAX_AGE_S) * jitter)
+        return _CachedToken(answer, now_s + min(life_s * OLD, MAX_AGE_S) * jitter)

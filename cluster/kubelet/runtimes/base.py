@@ -331,7 +331,7 @@ class Runtime(Protocol):
 
 
 @runtime_checkable
-class Networked(Protocol):
+class NetworkedRuntime(Protocol):
     """A runtime whose pods may have network namespaces that the kubelet can enter."""
 
     def network(self, pod_uid: str) -> str:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from functools import cache
 
 from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.images.local import Prepared
+from cluster.kubelet.images.local import UnpackedImage
 from cluster.kubelet.runtimes import image_process, isolation, oci_config, records, seccomp_profiles
 from cluster.kubelet.runtimes.base import ContainerSpec, Mount, RuntimeFailure
 from cluster.kubelet.runtimes.helpers import bundle, capabilities, paths, users
@@ -26,7 +26,7 @@ _FLAGS = {"ro": os.ST_RDONLY, "nosuid": os.ST_NOSUID, "nodev": os.ST_NODEV, "noe
 def write(
     folder: str,
     spec: ContainerSpec,
-    image: Prepared | None,
+    image: UnpackedImage | None,
     placement: Placement,
     record: Json,
     data_dir: str,

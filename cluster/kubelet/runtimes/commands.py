@@ -15,7 +15,7 @@ from actors.tasks import Tasks, wait_for
 from cluster.kubelet.runtimes.base import ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.descriptors import Sink, Source, readable
 from cluster.kubelet.runtimes.helpers import attachments, session, streams, terminal
-from cluster.kubelet.runtimes.interactive import Pieces, StreamOptions
+from cluster.kubelet.runtimes.interactive import OutputQueue, StreamOptions
 from cluster.kubelet.runtimes.launcher import RESPONSE_BYTES_MAX, Launcher
 
 _START_TIMEOUT_S = 120.0
@@ -170,8 +170,8 @@ class Attachment:
         self._source = Source(os.dup(connection.fileno()))
         self._sink = Sink(os.dup(connection.fileno()))
         self.stdin = _AttachedInput(self._sink) if wanted.stdin else None
-        self.stdout = Pieces() if wanted.stdout else None
-        self.stderr = Pieces() if wanted.stderr else None
+        self.stdout = OutputQueue() if wanted.stdout else None
+        self.stderr = OutputQueue() if wanted.stderr else None
         flags = wanted.stdin << attachments.STDIN | wanted.stdout << attachments.STDOUT
         flags |= wanted.stderr << attachments.STDERR
         connection.send(attachments.message(attachments.HELLO, bytes([flags])))

@@ -7,14 +7,14 @@ import signal
 import sys
 from typing import Any
 
-from cluster.kubelet.images.local import Prepared
+from cluster.kubelet.images.local import UnpackedImage
 from cluster.kubelet.runtimes.base import ContainerSpec, RuntimeFailure
 from cluster.kubelet.runtimes.users import refuse_root
 
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-def of(spec: ContainerSpec, image: Prepared | None) -> dict[str, Any]:
+def of(spec: ContainerSpec, image: UnpackedImage | None) -> dict[str, Any]:
     """Return the image-dependent part of a container's record. Raises RuntimeFailure.
 
     `image` is None for a container that runs on the host's files.

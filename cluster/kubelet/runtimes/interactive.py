@@ -28,7 +28,7 @@ class Output(Protocol):
         ...
 
 
-class Pieces:
+class OutputQueue:
     """A bounded queue for one output stream. A slow reader blocks the writer."""
 
     def __init__(self) -> None:

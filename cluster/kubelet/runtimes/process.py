@@ -26,7 +26,7 @@ from actors.version import VERSION
 from cluster.kubelet.cgroups.limits import UNLIMITED_GROUP
 from cluster.kubelet.cgroups.resources import container_limits
 from cluster.kubelet.cgroups.tree import Tree
-from cluster.kubelet.images.local import LocalImages, Prepared
+from cluster.kubelet.images.local import LocalImages, UnpackedImage
 from cluster.kubelet.network.pod_networks import PodNetworks
 from cluster.kubelet.runtimes import (
     bundles,
@@ -318,7 +318,7 @@ class ProcessRuntime:
             if image is not None:
                 os.close(image.lock)
 
-    async def _prepare(self, spec: ContainerSpec) -> Prepared | None:
+    async def _prepare(self, spec: ContainerSpec) -> UnpackedImage | None:
         """Prepare a container's image, or return None for host files. Raises RuntimeFailure."""
         if self._images is None or not spec.image:
             return None
@@ -342,7 +342,7 @@ class ProcessRuntime:
             )
         return self.isolation
 
-    async def _run(self, spec: ContainerSpec, image: Prepared | None) -> Container:
+    async def _run(self, spec: ContainerSpec, image: UnpackedImage | None) -> Container:
         folder = records.folder_of(self.data_dir, spec.pod_uid, spec.name, spec.attempt)
         executor = BUILTIN if spec.name == HOLDER else self._executor_for(spec.sandbox)
         await self._write_bundle(folder, spec, image, self._isolation_for(spec), executor)
@@ -358,7 +358,7 @@ class ProcessRuntime:
         self,
         folder: str,
         spec: ContainerSpec,
-        image: Prepared | None,
+        image: UnpackedImage | None,
         kind: str,
         executor: Executor,
     ) -> None:

@@ -29,7 +29,7 @@ CONTAINER_MANAGER = "container-manager.json"
 
 
 @dataclass(frozen=True)
-class Reaped:
+class CleanupResult:
     processes: int
     mounts: int
 
@@ -46,7 +46,7 @@ class Reaper(Protocol):
     def close(self) -> None: ...
 
 
-def reap(data_dir: str) -> Reaped:
+def reap(data_dir: str) -> CleanupResult:
     """Kill the node's processes, unmount everything in `data_dir` and remove its pod files.
 
     Raises TimeoutError if a process survives SIGKILL for 10 s, or OSError if the container runtime
@@ -61,7 +61,7 @@ def reap(data_dir: str) -> Reaped:
     _remove_groups(data_dir)
     local_store.detach_all(data_dir)
     records.remove_tree(os.path.join(data_dir, "pods"))
-    return Reaped(processes, unmounted)
+    return CleanupResult(processes, unmounted)
 
 
 def halt(data_dir: str, grace_s: float) -> int:

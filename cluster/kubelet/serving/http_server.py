@@ -59,7 +59,7 @@ async def once(data: bytes) -> AsyncIterator[bytes]:
     yield data
 
 
-class Answering:
+class HandlerAdapter:
     """Adapts a handler to `HttpListener`, and cancels it when the client disconnects."""
 
     def __init__(self, handler: Handler, tasks: Tasks) -> None:

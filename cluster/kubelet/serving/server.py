@@ -18,7 +18,7 @@ from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.runtimes.interactive import Interactive
 from cluster.kubelet.serving import log_files, log_query
 from cluster.kubelet.serving.authentication import Unauthenticated
-from cluster.kubelet.serving.http_server import Answering, Request, Response, Upgrade, once
+from cluster.kubelet.serving.http_server import HandlerAdapter, Request, Response, Upgrade, once
 from cluster.kubelet.stats.pages import Page
 from cluster.kubelet.streams import routes
 from cluster.kubelet.streams.routes import Streams
@@ -61,7 +61,7 @@ class KubeletServer:
         self._may = may
         self._seams = seams
         self._pods = pods
-        self._listener = HttpListener(seams, Answering(self._handle, Tasks(seams.clock)))
+        self._listener = HttpListener(seams, HandlerAdapter(self._handle, Tasks(seams.clock)))
         self._health = health_pages()
         self.pages: dict[str, Page] = {}
         """Additional pages by path."""

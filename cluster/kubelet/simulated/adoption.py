@@ -9,19 +9,19 @@ from actors.backoff import exponential_s
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.simulated.life import RUNTIME, Life
+from cluster.kubelet.simulated.life import RUNTIME, PodLifecycle
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 
 
-def adopted(pod: Object, now_s: float) -> Life:
+def adopted(pod: Object, now_s: float) -> PodLifecycle:
     """Continue from a pod's status. Exit times are drawn again, with the same results."""
     status = pod.get("status") or {}
     started = status.get("startTime")
     began_s = meta.parse_time(started) if started else now_s
     containers = tuple(_containers(pod))
     backoffs = {c.name: _backoff(c) for c in containers if c.attempt}
-    return Life(began_s, status.get("podIP") or "", containers, backoffs=backoffs)
+    return PodLifecycle(began_s, status.get("podIP") or "", containers, backoffs=backoffs)
 
 
 def _backoff(container: Container) -> Backoff:

@@ -67,7 +67,7 @@ class Logs:
 
 
 @dataclass(frozen=True)
-class Answer:
+class CommandResult:
     """The output and exit code of commands that match the shell pattern `command`."""
 
     command: str
@@ -90,7 +90,7 @@ class Behaviour:
     fail_start: StartError | None = None
     evict: Eviction | None = None
     logs: Logs = Logs()
-    exec: tuple[Answer, ...] = ()
+    exec: tuple[CommandResult, ...] = ()
     usage: Usage = HALF_OF_REQUESTS
     seed: str = ""
 

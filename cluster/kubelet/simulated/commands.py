@@ -12,7 +12,7 @@ from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.runtimes.base import Container, ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.interactive import Input, Output, StreamOptions
 from cluster.kubelet.simulated import printed
-from cluster.kubelet.simulated.behaviour import Answer, Behaviour
+from cluster.kubelet.simulated.behaviour import Behaviour, CommandResult
 from cluster.kubelet.simulated.pods import Pods
 
 NOT_FOUND = 127
@@ -105,13 +105,13 @@ class SimulatedCommands:
         return ExecResult(answer.code, answer.output.encode()[:output_bytes_max])
 
 
-def answer_to(behaviour: Behaviour, command: Sequence[str]) -> Answer:
+def answer_to(behaviour: Behaviour, command: Sequence[str]) -> CommandResult:
     """Return the first entry whose pattern matches the command, joined with spaces."""
     text = " ".join(command)
     for answer in behaviour.exec:
         if fnmatch.fnmatchcase(text, answer.command):
             return answer
-    return Answer(text, f"{command[0]}: not found: this container is simulated\n", NOT_FOUND)
+    return CommandResult(text, f"{command[0]}: not found: this container is simulated\n", NOT_FOUND)
 
 
 async def _chunks(text: bytes) -> AsyncIterator[bytes]:

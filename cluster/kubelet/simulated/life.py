@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_status, pod_worker
-from cluster.kubelet.pods.pod_worker import Finished, Health, Kill, Observed, Start, StartFailure
+from cluster.kubelet.pods.pod_worker import Finished, Health, Kill, ObservedPod, Start, StartFailure
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated.behaviour import Behaviour, Exit, StartError
 from cluster.machinery import meta
@@ -34,7 +34,7 @@ class End:
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class PodLifecycle:
     """The state of a simulated pod. `began_s` is when the node accepted it.
 
     `kills` holds the requested stops by container ID. The pending and failed creations, their
@@ -62,13 +62,13 @@ class Step:
     or None for never.
     """
 
-    life: Life
+    life: PodLifecycle
     finished: bool
     wake_at_s: float | None
 
 
 def advance(
-    life: Life,
+    life: PodLifecycle,
     pod: Object,
     behaviour: Behaviour,
     now_s: float,
@@ -81,7 +81,7 @@ def advance(
 
 class _Advance:
     def __init__(
-        self, life: Life, pod: Object, behaviour: Behaviour, now_s: float, limits: Limits
+        self, life: PodLifecycle, pod: Object, behaviour: Behaviour, now_s: float, limits: Limits
     ) -> None:
         self._life = life
         self._given = pod
@@ -110,7 +110,7 @@ class _Advance:
         wake_at_s = min(self._times(decision.wake_at_s, finished), default=None)
         return Step(self._changed(status), finished, wake_at_s)
 
-    def _changed(self, status: Object) -> Life:
+    def _changed(self, status: Object) -> PodLifecycle:
         return replace(
             self._life,
             containers=tuple(self._containers),
@@ -150,8 +150,8 @@ class _Advance:
             status |= own | {"conditions": [*own["conditions"], *others]}
         return self._given | {"status": status | self._verdict}
 
-    def _observed(self) -> Observed:
-        return Observed(
+    def _observed(self) -> ObservedPod:
+        return ObservedPod(
             containers=self._containers,
             health={
                 container.container_id: Health(ready=self._ready_s(container) <= self._now_s)

@@ -27,7 +27,7 @@ class Meter:
 
 
 @dataclass(frozen=True, slots=True)
-class Used:
+class ContainerMeasurement:
     """One container's usage. `new_cpu_s` is the CPU time since the last measurement."""
 
     labels: Labels
@@ -41,7 +41,7 @@ class Used:
 class NodeUsed:
     name: str
     cpu_s: float
-    containers: list[Used]
+    containers: list[ContainerMeasurement]
 
 
 def measure(
@@ -50,7 +50,7 @@ def measure(
     usage: Usage,
     meters: Mapping[str, Meter],
     now_s: float,
-) -> tuple[dict[str, Meter], list[Used]]:
+) -> tuple[dict[str, Meter], list[ContainerMeasurement]]:
     """Return the updated meters and the usage.
 
     A changed behaviour applies from the last measurement, so that CPU time never decreases.
@@ -68,7 +68,9 @@ def measure(
         labels = {"container": container.name, **owner}
         memory_bytes = int(usage.memory.at(age_s, size_bytes))
         started_at_s = container.started_at_s
-        found.append(Used(labels, started_at_s, meter.cpu_s, new_cpu_s, memory_bytes))
+        found.append(
+            ContainerMeasurement(labels, started_at_s, meter.cpu_s, new_cpu_s, memory_bytes)
+        )
     return now, found
 
 

@@ -10,8 +10,8 @@ from functools import lru_cache
 from typing import Any
 
 from cluster.kubelet.simulated.behaviour import (
-    Answer,
     Behaviour,
+    CommandResult,
     Eviction,
     Exit,
     Logs,
@@ -199,11 +199,11 @@ def _logs(part: Object) -> Logs:
     return Logs(tuple(map(str, lines)), span(part.get("every", 0), "logs.every").low_s)
 
 
-def _answer(entry: Any) -> Answer:
+def _answer(entry: Any) -> CommandResult:
     part = _typed(entry, dict, "exec: an entry")
     _known(part, {"command", "output", "code"})
     code = _whole(part.get("code", 0), "exec.code")
-    return Answer(str(part.get("command", "*")), str(part.get("output", "")), code)
+    return CommandResult(str(part.get("command", "*")), str(part.get("output", "")), code)
 
 
 def _usage(part: Object) -> Usage:

@@ -17,8 +17,8 @@ from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated import adoption
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.behaviour import Behaviour, Rule, StartError
-from cluster.kubelet.simulated.life import Life, advance
-from cluster.kubelet.simulated.metering import Meter, NodeUsed, Used, measure
+from cluster.kubelet.simulated.life import PodLifecycle, advance
+from cluster.kubelet.simulated.metering import ContainerMeasurement, Meter, NodeUsed, measure
 from cluster.kubelet.simulated.parsing import BehaviourError, of_pod
 from cluster.kubelet.simulated.understood import Node, understood
 from cluster.machinery import meta
@@ -41,7 +41,7 @@ class Record:
 
     uid: str
     node: str
-    life: Life
+    life: PodLifecycle
     behaviour: Behaviour = field(default_factory=Behaviour)
     refusal: tuple[str, str] | None = None
     told: Object | None = None
@@ -129,7 +129,7 @@ class Pods:
         found, account = self._nodes.get(node), self._accounts.get(node)
         if found is None or account is None or not understood(found).own.powered:
             return None
-        used: list[Used] = []
+        used: list[ContainerMeasurement] = []
         for pod in self.informer.by_index("node", node):
             record = self._records.get(meta.key(pod))
             if record is not None and record.uid == pod["metadata"]["uid"]:

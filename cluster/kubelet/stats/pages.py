@@ -12,7 +12,7 @@ from actors.seams import Seams
 from cluster.http import component_metrics
 from cluster.kubelet.cgroups.pods import PodGroups
 from cluster.kubelet.network.pod_networks import LINK, PREFIX, link_name
-from cluster.kubelet.runtimes.base import Networked, Runtime
+from cluster.kubelet.runtimes.base import NetworkedRuntime, Runtime
 from cluster.kubelet.stats import exposition, node_usage, pressure, summary
 from cluster.kubelet.stats.node_usage import Interface
 from cluster.kubelet.stats.snapshot import (
@@ -124,7 +124,9 @@ class StatsPages:
 
     def _interface(self, uid: str, links: Mapping[str, Interface]) -> Interface | None:
         """Return a pod's counters from the node's end of its veth pair."""
-        if not isinstance(self._runtime, Networked) or not (path := self._runtime.network(uid)):
+        if not isinstance(self._runtime, NetworkedRuntime) or not (
+            path := self._runtime.network(uid)
+        ):
             return None
         node_end = links.get(link_name(path))
         return node_end.reversed(LINK) if node_end is not None else None

@@ -119,12 +119,12 @@ class SpdyPortForward:
                 await error.finish()
                 await data.reset()
                 return
-            await carry(_Finishing(data, error), pod)
+            await carry(_PairedStream(data, error), pod)
             await data.reset()
             await error.reset()
 
 
-class _Finishing:
+class _PairedStream:
     """Closes the error stream together with the data stream, because clients wait for both."""
 
     def __init__(self, data: Stream, error: Stream) -> None:

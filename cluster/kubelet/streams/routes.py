@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from actors.seams import Seams
 from actors.tasks import alongside
 from cluster.kubelet.network import dialing
-from cluster.kubelet.runtimes.base import Container, Networked
+from cluster.kubelet.runtimes.base import Container, NetworkedRuntime
 from cluster.kubelet.runtimes.interactive import Interactive, Running, StreamOptions
 from cluster.kubelet.serving.http_server import Request, Response, Upgrade, once
 from cluster.kubelet.streams import port_forward, remote_command, spdy_client, websocket_client
@@ -170,7 +170,7 @@ class Streams:
 
     def _network(self, namespace: str, name: str) -> str:
         """Return a pod's network namespace, or "" if it uses the node's."""
-        if not isinstance(self._runtime, Networked):
+        if not isinstance(self._runtime, NetworkedRuntime):
             return ""
         every = (pod["metadata"] for pod in self._pods.pod_objects())
         uids = [m["uid"] for m in every if (m.get("namespace"), m["name"]) == (namespace, name)]

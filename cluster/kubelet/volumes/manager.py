@@ -21,7 +21,7 @@ from cluster.kubelet.volumes.plugin import (
     Object,
     Plugin,
     Remote,
-    Renewed,
+    RenewingPlugin,
     VolumeSpec,
 )
 from cluster.kubelet.volumes.usage import measure
@@ -141,12 +141,12 @@ class VolumeManager:
         if key not in self._made:
             await plugin.set_up(wanted, placed)
             self._made.add(key)
-        elif isinstance(plugin, Renewed) and plugin.is_renewed(placed):
+        elif isinstance(plugin, RenewingPlugin) and plugin.is_renewed(placed):
             await plugin.renew(wanted, placed)
 
     def _is_renewed(self, placed: MountedVolume) -> bool:
         plugin = self._plugins.get(placed.plugin)
-        return isinstance(plugin, Renewed) and plugin.is_renewed(placed)
+        return isinstance(plugin, RenewingPlugin) and plugin.is_renewed(placed)
 
     def _check_single(self, wanted: VolumeSpec, placed: MountedVolume) -> None:
         modes = (wanted.claim or {"spec": {}})["spec"].get("accessModes") or ()

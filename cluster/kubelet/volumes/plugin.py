@@ -107,7 +107,7 @@ class Remote(Protocol):
 
 
 @runtime_checkable
-class Renewed(Protocol):
+class RenewingPlugin(Protocol):
     """A plugin with volumes that are periodically republished while their pods run."""
 
     def is_renewed(self, placed: MountedVolume) -> bool: ...

@@ -11,7 +11,7 @@ from cluster.kubelet.volumes.plugin import MountedVolume, Plugin
 
 
 @runtime_checkable
-class Measuring(Protocol):
+class MeasuringPlugin(Protocol):
     """A plugin that measures volumes itself, for accuracy or to avoid blocking."""
 
     async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
@@ -22,7 +22,7 @@ class Measuring(Protocol):
 async def measure(plugin: Plugin, placed: MountedVolume) -> VolumeUsage | None:
     """Measure a volume, or return None if it has no files, is gone or does not respond."""
     try:
-        told = await plugin.usage(placed) if isinstance(plugin, Measuring) else None
+        told = await plugin.usage(placed) if isinstance(plugin, MeasuringPlugin) else None
         if told is not None:
             return VolumeUsage(placed.name, placed.claim, *told)
         found = await asyncio.to_thread(os.statvfs, placed.path)

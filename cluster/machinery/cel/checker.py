@@ -42,7 +42,7 @@ _PREDICATES = {"all": "_&&_", "exists": "_||_", "exists_one": "_?_:_", "filter":
 
 
 @dataclass(slots=True)
-class Checked:
+class CheckResult:
     """The result of type checking.
 
     `names` maps identifiers and paths to variables. `constants` holds type names and
@@ -68,10 +68,10 @@ def check(
     variables: Mapping[str, Type],
     structs: Mapping[str, Type],
     library: Library,
-) -> Checked:
+) -> CheckResult:
     """Check an expression. Raises CompileError with all issues."""
     checker = _Checker(variables, structs, library)
-    checked = checker.checked = Checked(root)
+    checked = checker.checked = CheckResult(root)
     try:
         checker.visit(root)
     except RecursionError:
@@ -82,7 +82,7 @@ def check(
 
 
 class _Checker:
-    checked: Checked
+    checked: CheckResult
 
     def __init__(
         self, variables: Mapping[str, Type], structs: Mapping[str, Type], library: Library

@@ -21,7 +21,7 @@ from cluster.machinery.cel.ast import (
     Node,
     Select,
 )
-from cluster.machinery.cel.checker import Checked
+from cluster.machinery.cel.checker import CheckResult
 from cluster.machinery.cel.functions import Overload
 from cluster.machinery.cel.program import CALL_COST, LIST_COST, MAP_COST, STRUCT_COST
 from cluster.machinery.cel.types import Type
@@ -49,7 +49,7 @@ class Range:
 ZERO = Range(0, 0)
 
 
-def estimate(checked: Checked) -> Range:
+def estimate(checked: CheckResult) -> Range:
     """The cost of a checked expression."""
     return _Estimator(checked).cost(checked.root)
 
@@ -59,7 +59,7 @@ def _exactly(units: float) -> Range:
 
 
 class _Estimator:
-    def __init__(self, checked: Checked) -> None:
+    def __init__(self, checked: CheckResult) -> None:
         self.checked = checked
 
     def cost(self, node: Node) -> Range:

@@ -13,7 +13,7 @@ from typing import Any
 from cluster.machinery.cel import ast
 from cluster.machinery.cel.ast import Call, Comprehension, Constant, Ident, ListNode, MapNode, Node
 from cluster.machinery.cel.ast import Select as SelectNode
-from cluster.machinery.cel.checker import Checked
+from cluster.machinery.cel.checker import CheckResult
 from cluster.machinery.cel.comprehensions import compile_comprehension
 from cluster.machinery.cel.errors import CostExceeded, EvaluationError
 from cluster.machinery.cel.functions import Overload, accepts
@@ -73,7 +73,7 @@ Eval = Callable[[State], Any]
 class Program:
     """A compiled expression."""
 
-    def __init__(self, checked: Checked, source: str) -> None:
+    def __init__(self, checked: CheckResult, source: str) -> None:
         self.source, self.checked = source, checked
         self._run = Compiler(checked).compile(checked.root)
 
@@ -99,7 +99,7 @@ class Program:
 class Compiler:
     """Compiles each node to a closure."""
 
-    def __init__(self, checked: Checked) -> None:
+    def __init__(self, checked: CheckResult) -> None:
         self.checked = checked
 
     def compile(self, node: Node) -> Eval:

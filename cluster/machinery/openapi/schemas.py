@@ -11,7 +11,7 @@ Reference = Callable[[str], str]
 """From a schema's name to the `$ref` that points at it."""
 
 
-class Described(Protocol):
+class TypeDescription(Protocol):
     """The descriptions of a type and its fields. They are empty if there are none."""
 
     @property
@@ -21,7 +21,7 @@ class Described(Protocol):
     def fields(self) -> Mapping[str, str]: ...
 
 
-Describe = Callable[[str], Described]
+Describe = Callable[[str], TypeDescription]
 
 
 def public_name(type_name: str) -> str:

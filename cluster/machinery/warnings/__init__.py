@@ -19,9 +19,9 @@ from cluster.machinery.warnings import (
     storage,
     workloads,
 )
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
-_Rule = Callable[[Object, Found], None]
+_Rule = Callable[[Object, WarningList], None]
 _DISCOVERY, _NETWORKING = "discovery.k8s.io/v1", "networking.k8s.io/v1"
 _NAMES_PODS = {"Deployment", "ReplicaSet", "ReplicationController", "Job", "CronJob"}
 _REGISTERED = {
@@ -79,7 +79,7 @@ def of(new: Object, old: Object | None = None) -> list[str]:
     rule = _RULES.get((new.get("apiVersion", ""), kind))
     if rule is None or (old is not None and not _warns_on_update(new, old)):
         return []
-    found = Found()
+    found = WarningList()
     if old is None:
         _name(new, kind, found)
     rule(new, found)
@@ -93,7 +93,7 @@ def _warns_on_update(new: Object, old: Object) -> bool:
     return at(new, path) != at(old, path) if path else new["kind"] not in _ON_CREATE_ONLY
 
 
-def _name(obj: Object, kind: str, found: Found) -> None:
+def _name(obj: Object, kind: str, found: WarningList) -> None:
     wrong = formats.label(obj["metadata"].get("name") or "")
     where = {"Pod": "the Pod's hostname"}.get(kind, "Pod names and hostnames")
     if wrong and (kind == "Pod" or kind in _NAMES_PODS):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import ipaddress
 
-from cluster.machinery.warnings.found import Found
+from cluster.machinery.warnings.found import WarningList
 
 
-def address(value: str, path: str, found: Found) -> None:
+def address(value: str, path: str, found: WarningList) -> None:
     """Warn about an IPv6 address that is not in canonical form."""
     try:
         parsed = ipaddress.ip_address(value)
@@ -18,7 +18,7 @@ def address(value: str, path: str, found: Found) -> None:
         found.add(path, text)
 
 
-def network(value: str, path: str, found: Found) -> None:
+def network(value: str, path: str, found: WarningList) -> None:
     """Warn about a CIDR with host bits."""
     try:
         whole = ipaddress.ip_interface(value.strip())

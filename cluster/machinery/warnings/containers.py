@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from cluster.machinery.validation.field import containers_of, shown
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 
-def validate(spec: Object, path: str, found: Found) -> None:
+def validate(spec: Object, path: str, found: WarningList) -> None:
     """All containers of a pod's spec."""
     ports: list[tuple[str, Object]] = []
     for own, container in containers_of(spec, path):
@@ -19,7 +19,7 @@ def validate(spec: Object, path: str, found: Found) -> None:
     _ports(ports, found)
 
 
-def _hidden(variables: list[Object], path: str, found: Found) -> None:
+def _hidden(variables: list[Object], path: str, found: WarningList) -> None:
     """Warn about a duplicate variable, unless its value refers to the earlier one."""
     seen: set[str] = set()
     for at, variable in enumerate(variables):
@@ -33,7 +33,7 @@ def _hidden(variables: list[Object], path: str, found: Found) -> None:
         seen.add(name)
 
 
-def _ports(ports: list[tuple[str, Object]], found: Found) -> None:
+def _ports(ports: list[tuple[str, Object]], found: WarningList) -> None:
     taken: dict[tuple[int, str], list[tuple[str, Object]]] = {}
     names: dict[str, str] = {}
     for path, port in ports:

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 
 from cluster.machinery.structural import formats
 from cluster.machinery.validation.metadata import STANDARD_FINALIZERS
-from cluster.machinery.warnings.found import MAX_WARNINGS, Found, Object
+from cluster.machinery.warnings.found import MAX_WARNINGS, Object, WarningList
 
 _NUMBER_FORMATS = {"integer": ("int32", "int64"), "number": ("float", "double")}
 
 
 def of_finalizers(new: Object, old: Object | None) -> list[str]:
     """Warn about finalizer names without a domain."""
-    found = Found()
+    found = WarningList()
     if finalizers := new["metadata"].get("finalizers"):
         known = (old["metadata"].get("finalizers") if old else None) or ()
         for name in sorted(set(finalizers).difference(known, STANDARD_FINALIZERS)):

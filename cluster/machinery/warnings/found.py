@@ -12,7 +12,7 @@ MAX_WARNINGS = 256
 """More warnings do not fit into the response header."""
 
 
-class Found(list[str]):
+class WarningList(list[str]):
     """The warnings so far."""
 
     def add(self, path: str, text: str) -> None:

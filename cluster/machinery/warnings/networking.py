@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.machinery.warnings import addresses
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 _HINTS = "service.kubernetes.io/topology-aware-hints"
 _MODE = "service.kubernetes.io/topology-mode"
@@ -15,7 +15,7 @@ _MANAGED_SLICES = (
 )
 
 
-def of_service(service: Object, found: Found) -> None:
+def of_service(service: Object, found: WarningList) -> None:
     """Fields that have no effect, or are deprecated."""
     spec = service.get("spec") or {}
     if _HINTS in (service["metadata"].get("annotations") or {}):
@@ -34,7 +34,7 @@ def of_service(service: Object, found: Found) -> None:
         found.add("spec.trafficDistribution", text)
 
 
-def _headless(spec: Object, found: Found) -> None:
+def _headless(spec: Object, found: WarningList) -> None:
     for name in ("loadBalancerIP", "externalIPs"):
         if spec.get(name):
             found.append(f"spec.{name} is ignored for headless services")
@@ -42,7 +42,7 @@ def _headless(spec: Object, found: Found) -> None:
         found.append("spec.SessionAffinity is ignored for headless services")
 
 
-def _addresses(spec: Object, found: Found) -> None:
+def _addresses(spec: Object, found: WarningList) -> None:
     for name in ("clusterIPs", "externalIPs"):
         for at, value in enumerate(spec.get(name) or ()):
             if value != "None":
@@ -53,7 +53,7 @@ def _addresses(spec: Object, found: Found) -> None:
         addresses.network(value, f"spec.loadBalancerSourceRanges[{at}]", found)
 
 
-def _external(spec: Object, found: Found) -> None:
+def _external(spec: Object, found: WarningList) -> None:
     external = spec.get("type") == "ExternalName"
     if external and spec.get("externalIPs"):
         found.append('spec.externalIPs is ignored when spec.type is "ExternalName"')
@@ -66,7 +66,7 @@ def _is_managed(obj: Object, by: tuple[str, tuple[str, ...]]) -> bool:
     return (obj["metadata"].get("labels") or {}).get(by[0]) in by[1]
 
 
-def of_endpoints(endpoints: Object, found: Found) -> None:
+def of_endpoints(endpoints: Object, found: WarningList) -> None:
     """Warn about ambiguous addresses."""
     if _is_managed(endpoints, _MANAGED_ENDPOINTS):
         return
@@ -76,7 +76,7 @@ def of_endpoints(endpoints: Object, found: Found) -> None:
                 addresses.address(entry["ip"], f"subsets[{at}].{name}[{index}].ip", found)
 
 
-def of_slice(slice_: Object, found: Found) -> None:
+def of_slice(slice_: Object, found: WarningList) -> None:
     """Warn about ambiguous addresses."""
     if slice_.get("addressType") != "FQDN" and not _is_managed(slice_, _MANAGED_SLICES):
         for at, endpoint in enumerate(slice_.get("endpoints") or ()):
@@ -84,7 +84,7 @@ def of_slice(slice_: Object, found: Found) -> None:
                 addresses.address(value, f"endpoints[{at}].addresses[{index}]", found)
 
 
-def of_ingress(ingress: Object, found: Found) -> None:
+def of_ingress(ingress: Object, found: WarningList) -> None:
     """Warn about the deprecated class annotation."""
     annotations = ingress["metadata"].get("annotations") or {}
     if _CLASS in annotations and (ingress.get("spec") or {}).get("ingressClassName") is None:
@@ -92,7 +92,7 @@ def of_ingress(ingress: Object, found: Found) -> None:
         found.append(f"{text} 'spec.ingressClassName' instead")
 
 
-def of_policy(policy: Object, found: Found) -> None:
+def of_policy(policy: Object, found: WarningList) -> None:
     """Warn about ambiguous CIDRs in IP blocks."""
     spec = policy.get("spec") or {}
     for direction, peers in (("ingress", "from"), ("egress", "to")):
@@ -102,7 +102,7 @@ def of_policy(policy: Object, found: Found) -> None:
                 _block(peer.get("ipBlock") or {}, path, found)
 
 
-def _block(block: Object, path: str, found: Found) -> None:
+def _block(block: Object, path: str, found: WarningList) -> None:
     if block.get("cidr"):
         addresses.network(block["cidr"], f"{path}.cidr", found)
     for at, value in enumerate(block.get("except") or ()):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.machinery.validation import formats
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 DEPRECATED = {
     "beta.kubernetes.io/arch": 'deprecated since v1.14; use "kubernetes.io/arch" instead',
@@ -25,7 +25,7 @@ DEPRECATED = {
 }
 
 
-def in_term(term: Object, path: str, found: Found, *, values: bool = False) -> None:
+def in_term(term: Object, path: str, found: WarningList, *, values: bool = False) -> None:
     """Check a node selector term. With `values`, also warn about invalid label values."""
     for at, entry in enumerate(term.get("matchExpressions") or ()):
         own, key = f"{path}.matchExpressions[{at}]", entry.get("key") or ""

@@ -9,10 +9,10 @@ from cryptography.hazmat.primitives import serialization
 
 from cluster.machinery import quantity
 from cluster.machinery.warnings import addresses, node_labels
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 
-def of_quota(quota: Object, found: Found) -> None:
+def of_quota(quota: Object, found: WarningList) -> None:
     """Warn if a quota's requests exceed its limits."""
     hard = (quota.get("spec") or {}).get("hard") or {}
     for name in ("cpu", "memory", "storage", "ephemeral-storage"):
@@ -28,7 +28,7 @@ def of_quota(quota: Object, found: Found) -> None:
             found.append(text)
 
 
-def of_secret(secret: Object, found: Found) -> None:
+def of_secret(secret: Object, found: WarningList) -> None:
     """Warn if a TLS Secret's certificate and key do not match."""
     if secret.get("type") != "kubernetes.io/tls":
         return
@@ -48,7 +48,7 @@ def of_secret(secret: Object, found: Found) -> None:
         found.append("tls: private key does not match public key")
 
 
-def of_registration(obj: Object, found: Found) -> None:
+def of_registration(obj: Object, found: WarningList) -> None:
     """Warn about names that are reserved for static admission configuration."""
     name = obj["metadata"].get("name") or ""
     if name.endswith(STATIC):
@@ -59,7 +59,7 @@ def of_registration(obj: Object, found: Found) -> None:
 STATIC = ".static.k8s.io"
 
 
-def of_node(node: Object, found: Found) -> None:
+def of_node(node: Object, found: WarningList) -> None:
     """Warn about unused fields."""
     spec = node.get("spec") or {}
     if spec.get("configSource") is not None:
@@ -70,14 +70,14 @@ def of_node(node: Object, found: Found) -> None:
         addresses.network(value, f"spec.podCIDRs[{at}]", found)
 
 
-def of_runtime_class(class_: Object, found: Found) -> None:
+def of_runtime_class(class_: Object, found: WarningList) -> None:
     """Warn about deprecated node labels."""
     for key in (class_.get("scheduling") or {}).get("nodeSelector") or ():
         if key in node_labels.DEPRECATED:
             found.add("scheduling.nodeSelector", node_labels.DEPRECATED[key])
 
 
-def of_devices(slice_: Object, found: Found) -> None:
+def of_devices(slice_: Object, found: WarningList) -> None:
     """Warn about uppercase letters in the driver name."""
     name = (slice_.get("spec") or {}).get("driver") or ""
     if name != name.lower():

@@ -13,7 +13,7 @@ from cluster.machinery.validation.annotated_profiles import (
 )
 from cluster.machinery.validation.field import containers_of
 from cluster.machinery.warnings import addresses, containers, node_labels, volumes
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 _ANNOTATIONS = {
     "scheduler.alpha.kubernetes.io/critical-pod": (
@@ -31,15 +31,15 @@ _APP_ARMOR_TEXT = 'deprecated since v1.30; use the "appArmorProfile" field inste
 _NO_POD = "a null labelSelector results in matching no pod"
 
 
-def of_pod(pod: Object, found: Found) -> None:
+def of_pod(pod: Object, found: WarningList) -> None:
     """Add the warnings of a pod."""
     _pod(pod, "", found)
 
 
-def of_template_at(path: str) -> Callable[[Object, Found], None]:
+def of_template_at(path: str) -> Callable[[Object, WarningList], None]:
     """Return the check for kinds that have a pod template at this path."""
 
-    def of(obj: Object, found: Found) -> None:
+    def of(obj: Object, found: WarningList) -> None:
         template = obj
         for step in path.split("."):
             template = template.get(step) or {}
@@ -48,7 +48,7 @@ def of_template_at(path: str) -> Callable[[Object, Found], None]:
     return of
 
 
-def _pod(pod: Object, head: str, found: Found) -> None:
+def _pod(pod: Object, head: str, found: WarningList) -> None:
     """Add the warnings of a pod or a template. `head` is the prefix of its field paths."""
     spec, path = pod.get("spec") or {}, f"{head}spec"
     _places(spec, path, found)
@@ -71,7 +71,7 @@ def _pod(pod: Object, head: str, found: Found) -> None:
         addresses.address(alias["ip"], f"{path}.hostAliases[{at}].ip", found)
 
 
-def _places(spec: Object, path: str, found: Found) -> None:
+def _places(spec: Object, path: str, found: WarningList) -> None:
     for key in spec.get("nodeSelector") or ():
         if key in node_labels.DEPRECATED:
             found.add(f"{path}.nodeSelector[{key}]", node_labels.DEPRECATED[key])
@@ -85,7 +85,7 @@ def _places(spec: Object, path: str, found: Found) -> None:
             found.add(f"{own}.labelSelector", _NO_POD)
 
 
-def _affinity(affinity: Object, path: str, found: Found) -> None:
+def _affinity(affinity: Object, path: str, found: WarningList) -> None:
     nodes = affinity.get("nodeAffinity") or {}
     for at, term in enumerate((nodes.get(REQUIRED) or {}).get("nodeSelectorTerms") or ()):
         own = f"{path}.nodeAffinity.{REQUIRED}.nodeSelectorTerms[{at}]"
@@ -107,7 +107,7 @@ def _terms(given: Object) -> Iterator[tuple[str, Object]]:
 
 
 def _annotations(
-    annotations: Object, spec: Object, path: str, found: Found, *, in_template: bool
+    annotations: Object, spec: Object, path: str, found: WarningList, *, in_template: bool
 ) -> None:
     for key, text in _ANNOTATIONS.items():
         if key in annotations:
@@ -134,7 +134,7 @@ def _has_field(annotated: str, context: Object, spec: Object, in_template: bool)
     return not own and profile == (spec.get("securityContext") or {}).get("appArmorProfile", {})
 
 
-def _repeated(spec: Object, path: str, found: Found) -> None:
+def _repeated(spec: Object, path: str, found: WarningList) -> None:
     for name, key in (("hostAliases", "ip"), ("imagePullSecrets", "name")):
         seen: set[str] = set()
         for at, item in enumerate(spec.get(name) or ()):

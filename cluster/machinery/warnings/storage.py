@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.machinery.volume_matching import CLASS_ANNOTATION
 from cluster.machinery.warnings import node_labels, pods, volumes
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 _OPTIONS = "volume.beta.kubernetes.io/mount-options"
 _SILENT = ("flocker", "quobyte")
@@ -12,26 +12,26 @@ _SILENT = ("flocker", "quobyte")
 _template = pods.of_template_at("spec.template")
 
 
-def of_stateful_set(obj: Object, found: Found) -> None:
+def of_stateful_set(obj: Object, found: WarningList) -> None:
     """Check the pod template and the claim templates."""
     _template(obj, found)
     for at, claim in enumerate((obj.get("spec") or {}).get("volumeClaimTemplates") or ()):
         volumes.claim_spec(claim.get("spec") or {}, f"spec.volumeClaimTemplates[{at}]", found)
 
 
-def _annotation(obj: Object, key: str, text: str, found: Found) -> None:
+def _annotation(obj: Object, key: str, text: str, found: WarningList) -> None:
     if key in (obj["metadata"].get("annotations") or {}):
         found.add(f"metadata.annotations[{key}]", text)
 
 
-def of_claim(claim: Object, found: Found) -> None:
+def of_claim(claim: Object, found: WarningList) -> None:
     """Warn about the deprecated class annotation and fractional bytes."""
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
     _annotation(claim, CLASS_ANNOTATION, text, found)
     volumes.claim_spec(claim.get("spec") or {}, "spec", found)
 
 
-def of_volume(volume: Object, found: Found) -> None:
+def of_volume(volume: Object, found: WarningList) -> None:
     """Warn about deprecated annotations, policies, labels and sources."""
     spec = volume.get("spec") or {}
     text = 'deprecated since v1.8; use "storageClassName" attribute instead'
@@ -47,7 +47,7 @@ def of_volume(volume: Object, found: Found) -> None:
     volumes.of_source({k: v for k, v in spec.items() if k not in _SILENT}, "spec", found)
 
 
-def of_class(class_: Object, found: Found) -> None:
+def of_class(class_: Object, found: WarningList) -> None:
     """Warn about deprecated node labels."""
     for at, term in enumerate(class_.get("allowedTopologies") or ()):
         for index, entry in enumerate(term.get("matchLabelExpressions") or ()):
@@ -56,7 +56,7 @@ def of_class(class_: Object, found: Found) -> None:
                 found.add(path, node_labels.DEPRECATED[entry["key"]])
 
 
-def of_capacity(capacity: Object, found: Found) -> None:
+def of_capacity(capacity: Object, found: WarningList) -> None:
     """Warn about deprecated node labels."""
     topology = capacity.get("nodeTopology") or {}
     node_labels.in_term(topology, "nodeTopology", found)
@@ -65,7 +65,7 @@ def of_capacity(capacity: Object, found: Found) -> None:
             found.add(f"nodeTopology.matchLabels.{key}", node_labels.DEPRECATED[key])
 
 
-def of_driver(driver: Object, found: Found) -> None:
+def of_driver(driver: Object, found: WarningList) -> None:
     """Warn that tokens in volume attributes may be logged."""
     spec = driver.get("spec") or {}
     if spec.get("tokenRequests") and spec.get("serviceAccountTokenInSecrets") is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 GONE = {
     "photonPersistentDisk": "deprecated in v1.11, non-functional in v1.16+",
@@ -22,7 +22,7 @@ _File = tuple[str, str]
 """A path in a volume, and the source that provides it."""
 
 
-def validate(volumes: list[Object], path: str, found: Found) -> None:
+def validate(volumes: list[Object], path: str, found: WarningList) -> None:
     """Check the volumes of a pod spec."""
     for at, volume in enumerate(volumes):
         own, name = f"{path}[{at}]", volume.get("name") or ""
@@ -38,13 +38,13 @@ def validate(volumes: list[Object], path: str, found: Found) -> None:
                 found.append(f'volume "{name}" ({kind}): overlapping paths: {text}')
 
 
-def of_source(source: Object, path: str, found: Found) -> None:
+def of_source(source: Object, path: str, found: WarningList) -> None:
     """Warn about volume plugins that Kubernetes has removed."""
     for name in source.keys() & GONE.keys():
         found.add(f"{path}.{_SHOWN.get(name, name)}", GONE[name])
 
 
-def claim_spec(spec: Object, path: str, found: Found) -> None:
+def claim_spec(spec: Object, path: str, found: WarningList) -> None:
     """Check the spec of a claim or a claim template."""
     for part in ("requests", "limits"):
         amounts = (spec.get("resources") or {}).get(part)

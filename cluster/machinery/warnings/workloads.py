@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from cluster.machinery.warnings import pods, storage
-from cluster.machinery.warnings.found import Found, Object
+from cluster.machinery.warnings.found import Object, WarningList
 
 MANY_COMPLETIONS, MANY_AT_ONCE = 100_000, 10_000
 
 
-def of_job_at(path: str) -> Callable[[Object, Found], None]:
+def of_job_at(path: str) -> Callable[[Object, WarningList], None]:
     """Return the check for kinds that have a Job spec at this path."""
     of_template = pods.of_template_at(f"{path}.template")
 
-    def of(obj: Object, found: Found) -> None:
+    def of(obj: Object, found: WarningList) -> None:
         spec = obj
         for step in path.split("."):
             spec = spec.get(step) or {}
@@ -31,7 +31,7 @@ def of_job_at(path: str) -> Callable[[Object, Found], None]:
     return of
 
 
-def of_stateful_set(obj: Object, found: Found) -> None:
+def of_stateful_set(obj: Object, found: WarningList) -> None:
     """Check the templates and the revision history limit."""
     storage.of_stateful_set(obj, found)
     if ((obj.get("spec") or {}).get("revisionHistoryLimit") or 0) < 0:

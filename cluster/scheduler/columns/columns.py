@@ -17,7 +17,7 @@ from cluster.machinery.host_ports import Port
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.columns.labels import Labels
-from cluster.scheduler.columns.selector_counts import Owners, Question, SelectorCounts
+from cluster.scheduler.columns.selector_counts import Owners, PodQuery, SelectorCounts
 from cluster.scheduler.columns.table import Column, Numbers, Table
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.model.requests import amounts
@@ -277,6 +277,6 @@ class Columns:
                 self.ports[port] = self.table.column(np.int32)
             self.ports[port].array[row] += sign
 
-    def count(self, question: Question) -> Numbers:
+    def count(self, question: PodQuery) -> Numbers:
         """Return the number of matching pods on each node. Do not modify the array."""
         return self.selector_counts.count(question, self.placed())[: len(self)]

@@ -14,11 +14,11 @@ import numpy as np
 
 from cluster.scheduler.columns.table import Column, Numbers, Table
 from cluster.scheduler.model.pod_info import PodInfo
-from cluster.scheduler.model.terms import Pods, Term, Weighted
+from cluster.scheduler.model.terms import Pods, Term, WeightedTerm
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class PodQuery:
     """A query for pods that match all of `pods`. With `living`, terminating pods are excluded."""
 
     pods: tuple[Pods, ...]
@@ -36,7 +36,7 @@ class SelectorCounts:
     def __init__(self, table: Table) -> None:
         self._table = table
         self._namespaces: dict[str, Mapping[str, str]] = {}
-        self._counts: dict[Question, Column] = {}
+        self._counts: dict[PodQuery, Column] = {}
         self._answers: dict[Hashable, list[Column]] = {}
 
     def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
@@ -55,7 +55,7 @@ class SelectorCounts:
     def matches(self, pods: Pods, pod: PodInfo) -> bool:
         return pods.match(pod.namespace, pod.labels, self._namespaces)
 
-    def count(self, question: Question, placed: Placed) -> Numbers:
+    def count(self, question: PodQuery, placed: Placed) -> Numbers:
         """Return the whole array of per-node counts. `placed` yields all pods."""
         column = self._counts.pop(question, None)
         if column is None:
@@ -64,7 +64,7 @@ class SelectorCounts:
         array: Numbers = column.array
         return array
 
-    def _begin(self, question: Question, placed: Placed) -> Column:
+    def _begin(self, question: PodQuery, placed: Placed) -> Column:
         if len(self._counts) >= self.limit:
             del self._counts[next(iter(self._counts))]
         self._answers.clear()
@@ -77,7 +77,7 @@ class SelectorCounts:
                 column.array[self._table.rows[node]] += 1
         return column
 
-    def _holds(self, question: Question, pod: PodInfo) -> bool:
+    def _holds(self, question: PodQuery, pod: PodInfo) -> bool:
         if question.living and pod.terminating:
             return False
         return all(self.matches(pods, pod) for pods in question.pods)
@@ -102,7 +102,7 @@ class Owners:
         self._table = table
         self.required: dict[Term, Column] = {}
         self.required_anti: dict[Term, Column] = {}
-        self.preferred: dict[Weighted, Column] = {}
+        self.preferred: dict[WeightedTerm, Column] = {}
         self._totals: dict[int, int] = {}
 
     def account(self, row: int, pod: PodInfo, sign: int) -> None:

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from cluster.machinery.host_ports import Port
 from cluster.scheduler.columns.columns import Columns
-from cluster.scheduler.columns.selector_counts import Question
+from cluster.scheduler.columns.selector_counts import PodQuery
 from cluster.scheduler.columns.table import Mask, Numbers, Rows
 
 
@@ -98,5 +98,5 @@ class View:
         users: Numbers = self.columns.ports[port].array[self.rows]
         return users
 
-    def count(self, question: Question) -> Numbers:
+    def count(self, question: PodQuery) -> Numbers:
         return self.columns.count(question)[self.rows]

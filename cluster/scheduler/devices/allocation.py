@@ -22,7 +22,7 @@ class TooHard(Exception):
 
 
 @dataclass(frozen=True)
-class Picked:
+class ChosenDevice:
     """A device chosen for a request of claim number `claim`. `share` is set if it is shared."""
 
     claim: int
@@ -43,7 +43,7 @@ class Search:
         """`ledger` holds the existing allocations."""
         self._claims, self._devices = claims, devices
         self._ledger, self._selects = ledger.copy(), selects
-        self._picked: list[Picked] = []
+        self._picked: list[ChosenDevice] = []
         self._steps = 0
         self._requests = [
             (number, request)
@@ -51,7 +51,7 @@ class Search:
             for request in (claim["spec"].get("devices") or {}).get("requests") or ()
         ]
 
-    def run(self) -> list[Picked] | None:
+    def run(self) -> list[ChosenDevice] | None:
         """Return the chosen devices, or None if a claim cannot be satisfied. Raises TooHard."""
         return self._picked if self._request(0) else None
 
@@ -115,7 +115,7 @@ class Search:
         admin, taken = bool(asked.get("adminAccess")), share(device, asked)
         if not admin and (taken is None or not self._ledger.room(device, taken)):
             return False
-        picked = Picked(claim, name, device, admin, {} if admin else taken or {})
+        picked = ChosenDevice(claim, name, device, admin, {} if admin else taken or {})
         self._picked.append(picked)
         if not admin:
             self._ledger.take(device, picked.share)
@@ -136,7 +136,7 @@ class Search:
         return all(_holds(constraint, mine) for constraint in given)
 
 
-def _holds(constraint: Object, picked: Iterable[Picked]) -> bool:
+def _holds(constraint: Object, picked: Iterable[ChosenDevice]) -> bool:
     names = constraint.get("requests") or ()
     meant = [p for p in picked if not names or _named(p.request, names)]
     attribute = constraint.get("matchAttribute") or constraint.get("distinctAttribute")

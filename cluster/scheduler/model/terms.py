@@ -41,7 +41,7 @@ class Term:
 
 
 @dataclass(frozen=True, slots=True)
-class Weighted:
+class WeightedTerm:
     """A preferred term. Anti-affinity has a negative weight."""
 
     term: Term
@@ -54,7 +54,7 @@ class Affinity:
 
     required: tuple[Term, ...] = ()
     required_anti: tuple[Term, ...] = ()
-    preferred: tuple[Weighted, ...] = ()
+    preferred: tuple[WeightedTerm, ...] = ()
 
     @classmethod
     def of(cls, pod: Object) -> Affinity:
@@ -77,9 +77,9 @@ def _required(pod: Object, given: Object) -> Iterable[Term]:
         yield term_of(pod, term)
 
 
-def _preferred(pod: Object, given: Object, sign: int) -> Iterable[Weighted]:
+def _preferred(pod: Object, given: Object, sign: int) -> Iterable[WeightedTerm]:
     for entry in given.get("preferredDuringSchedulingIgnoredDuringExecution") or ():
-        yield Weighted(term_of(pod, entry["podAffinityTerm"]), sign * int(entry["weight"]))
+        yield WeightedTerm(term_of(pod, entry["podAffinityTerm"]), sign * int(entry["weight"]))
 
 
 def term_of(pod: Object, term: Object) -> Term:

@@ -11,7 +11,7 @@ from cluster.machinery import claim_devices, pod_claims, quantity
 from cluster.machinery.meta import Object
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.devices import extended_resources
-from cluster.scheduler.devices.allocation import Picked
+from cluster.scheduler.devices.allocation import ChosenDevice
 from cluster.scheduler.devices.pools import Amounts, Identity
 from cluster.scheduler.model.pod_info import PodInfo
 
@@ -76,7 +76,7 @@ def taken(catalog: Catalog, pod: PodInfo) -> Iterable[tuple[Identity, Amounts]]:
 
 
 def allocated(
-    claim: Object, number: int, picked: Sequence[Picked], node: str, find_class: FindClass
+    claim: Object, number: int, picked: Sequence[ChosenDevice], node: str, find_class: FindClass
 ) -> Object:
     """Return the claim with its allocation. `number` is its index in the search."""
     mine = [each for each in picked if each.claim == number]
@@ -98,7 +98,7 @@ def allocated(
     return new
 
 
-def _terms(claim: Object, picked: Picked) -> Object:
+def _terms(claim: Object, picked: ChosenDevice) -> Object:
     """Return a device's binding conditions and the request's tolerations."""
     given = picked.device.given
     found = {part: given.get(part) for part in ("bindingConditions", "bindingFailureConditions")}
@@ -135,7 +135,7 @@ def _configs(claim: Object, picked: set[str], find_class: FindClass) -> list[Obj
     return found
 
 
-def _share(claim: Object, number: int, picked: Picked) -> Object:
+def _share(claim: Object, number: int, picked: ChosenDevice) -> Object:
     """Return a shared device's consumed capacity and a `shareID` from the claim's UID."""
     capacity = picked.device.capacity
     consumed = {
@@ -146,7 +146,7 @@ def _share(claim: Object, number: int, picked: Picked) -> Object:
     return {"shareID": str(share_id), "consumedCapacity": consumed}
 
 
-def _selector(picked: Sequence[Picked], node: str) -> Object | None:
+def _selector(picked: Sequence[ChosenDevice], node: str) -> Object | None:
     """Return a node selector for where the devices are available, or None for all nodes."""
     places = [each.device.place for each in picked]
     bound = any(each.device.given.get("bindsToNode") for each in picked)

@@ -15,7 +15,7 @@ from cluster.machinery.status import ApiError
 from cluster.scheduler.columns import Columns, Mask, View
 from cluster.scheduler.columns.catalog import Catalog
 from cluster.scheduler.devices import extended_resources
-from cluster.scheduler.devices.allocation import Picked, Search, TooHard
+from cluster.scheduler.devices.allocation import ChosenDevice, Search, TooHard
 from cluster.scheduler.devices.ledger import Ledger
 from cluster.scheduler.devices.pools import Device, by_node, devices
 from cluster.scheduler.devices.selectors import selects
@@ -116,7 +116,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
 
     def _search(
         self, view: View, pod: PodInfo, claims: Sequence[Object]
-    ) -> list[list[Picked] | None]:
+    ) -> list[list[ChosenDevice] | None]:
         """Return each node's devices for these claims. Raises CelError.
 
         Nodes with the same devices share one search.
@@ -124,7 +124,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         catalog = view.columns.catalog
         published = self._published(view.columns)
         ledger = Ledger(taken(catalog, pod), published)
-        kept: dict[Hashable, list[Picked] | None] = {}
+        kept: dict[Hashable, list[ChosenDevice] | None] = {}
         found = []
         for usable, more in zip(by_node(view, published), _lacking(view, pod), strict=True):
             key = more, tuple(map(id, usable))
@@ -247,7 +247,7 @@ def _requests(claim: Mapping[str, Any]) -> Sequence[Object]:
     return (claim["spec"].get("devices") or {}).get("requests") or ()
 
 
-def preference(claims: Sequence[Object], picked: Sequence[Picked]) -> int:
+def preference(claims: Sequence[Object], picked: Sequence[ChosenDevice]) -> int:
     """Score an allocation. Earlier alternatives in a request score higher."""
     taken = {(each.claim, each.request) for each in picked}
     return sum(

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 import numpy as np
 
 from cluster.scheduler.columns import Columns, Mask, Numbers, View
-from cluster.scheduler.columns.selector_counts import Question
+from cluster.scheduler.columns.selector_counts import PodQuery
 from cluster.scheduler.columns.table import Column
 from cluster.scheduler.framework import MAX_SCORE, FilterPlugin, Rejection, ScorePlugin, Scores
 from cluster.scheduler.framework.events import ClusterEvent, events
@@ -59,7 +59,7 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         columns = view.columns
         total: Scores = np.zeros(len(columns), np.int64)
         for own in pod.affinity.preferred:
-            counts = columns.count(Question((own.term.pods,)))
+            counts = columns.count(PodQuery((own.term.pods,)))
             total += own.weight * _over(columns, own.term, counts)
         for theirs, column in columns.owners.preferred.items():
             if columns.selector_counts.matches(theirs.term.pods, pod):
@@ -103,7 +103,7 @@ def _near(columns: Columns, pod: PodInfo) -> Mask:
     The first pod of a self-affine group may go to any node with the topology labels.
     """
     terms = pod.affinity.required
-    counts = columns.count(Question(tuple(term.pods for term in terms)))
+    counts = columns.count(PodQuery(tuple(term.pods for term in terms)))
     result, labelled = (np.ones(len(columns), np.bool_) for _ in range(2))
     found = False
     for term in terms:
@@ -120,7 +120,7 @@ def _around(columns: Columns, terms: Iterable[Term]) -> Mask:
     """Return the nodes in the same domain as a pod that matches one of the terms."""
     result = np.zeros(len(columns), np.bool_)
     for term in terms:
-        result |= _over(columns, term, columns.count(Question((term.pods,)))) > 0
+        result |= _over(columns, term, columns.count(PodQuery((term.pods,)))) > 0
     return result
 
 

@@ -9,7 +9,7 @@ from cluster.machinery import meta, selectors
 from cluster.machinery.meta import Object
 from cluster.machinery.selectors import LabelSelector, Requirement
 from cluster.scheduler.columns.catalog import Catalog
-from cluster.scheduler.columns.selector_counts import Question
+from cluster.scheduler.columns.selector_counts import PodQuery
 from cluster.scheduler.model.pod_info import PodInfo
 from cluster.scheduler.model.terms import in_namespace, with_keys
 
@@ -26,7 +26,7 @@ class Constraint:
     key: str
     max_skew: int
     min_domains: int
-    question: Question
+    question: PodQuery
     matches_itself: bool
     honors_affinity: bool
     honors_taints: bool
@@ -47,7 +47,7 @@ def _constraint(pod: PodInfo, given: Object, selector: LabelSelector | None) -> 
         given["topologyKey"],
         int(given["maxSkew"]),
         int(given.get("minDomains") or 1),
-        Question((in_namespace(pod.namespace, selector),), living=True),
+        PodQuery((in_namespace(pod.namespace, selector),), living=True),
         selector.matches(pod.labels),
         (given.get("nodeAffinityPolicy") or "Honor") == "Honor",
         (given.get("nodeTaintsPolicy") or "Ignore") == "Honor",

@@ -54,7 +54,7 @@ class KeyHeap:
 
 
 @dataclass
-class Waiting:
+class QueuedPod:
     """A queued pod. `attempts` counts its failed attempts."""
 
     pod: PodInfo
@@ -91,10 +91,10 @@ class _Parked:
 
     groups: dict[frozenset[str], dict[str, None]] = field(default_factory=dict)
 
-    def add(self, pod: Waiting) -> None:
+    def add(self, pod: QueuedPod) -> None:
         self.groups.setdefault(pod.rejected_by, {})[pod.key] = None
 
-    def discard(self, pod: Waiting) -> bool:
+    def discard(self, pod: QueuedPod) -> bool:
         group = self.groups.get(pod.rejected_by)
         if group is None or pod.key not in group:
             return False
@@ -125,7 +125,7 @@ class SchedulingQueue:
         self._clock, self._rules = clock, rules
         self._first_backoff_s, self._max_backoff_s = first_backoff_s, max_backoff_s
         self._active, self._early = KeyHeap(), KeyHeap()
-        self._pods: dict[str, Waiting] = {}
+        self._pods: dict[str, QueuedPod] = {}
         self._parked = _Parked()
         self._timers: dict[str, TimerHandle] = {}
         self._events: deque[ClusterEvent] = deque(maxlen=self.remembered)
@@ -155,7 +155,7 @@ class SchedulingQueue:
                 self._activate(known)
             return
         self.remove(pod.key)
-        self._pods[pod.key] = waiting = Waiting(pod, self._clock.now())
+        self._pods[pod.key] = waiting = QueuedPod(pod, self._clock.now())
         self._try(waiting)
 
     def refresh(self, pod: PodInfo) -> None:
@@ -172,12 +172,12 @@ class SchedulingQueue:
         self._active.discard(key)
         self._end_back_off(key)
 
-    def finish(self, pod: Waiting) -> None:
+    def finish(self, pod: QueuedPod) -> None:
         """Like `remove`, unless another pod has taken the name."""
         if self._pods.get(pod.key) is pod:
             self.remove(pod.key)
 
-    async def pop(self) -> Waiting:
+    async def pop(self) -> QueuedPod:
         """Wait for the next pod. It stays tracked until `remove`, `park` or `retry`."""
         while True:
             if (pod := self.pop_now() or self._pop_early()) is not None:
@@ -185,24 +185,24 @@ class SchedulingQueue:
             self._available.clear()
             await self._available.wait()
 
-    def pop_now(self) -> Waiting | None:
+    def pop_now(self) -> QueuedPod | None:
         return self._given(self._active.take_first())
 
-    def _pop_early(self) -> Waiting | None:
+    def _pop_early(self) -> QueuedPod | None:
         """Pop a pod before its back-off expires, because no other pod is waiting."""
         key = self._early.take_first()
         if key is not None:
             self._end_back_off(key)
         return self._given(key)
 
-    def _given(self, key: str | None) -> Waiting | None:
+    def _given(self, key: str | None) -> QueuedPod | None:
         if key is None:
             return None
         pod = self._pods[key]
         pod.seen = self._event_count
         return pod
 
-    def take(self, key: str) -> Waiting | None:
+    def take(self, key: str) -> QueuedPod | None:
         """Pop a specific pod, or return None if it is unknown or already being attempted."""
         pod = self._pods.get(key)
         if pod is None:
@@ -213,7 +213,7 @@ class SchedulingQueue:
         self._end_back_off(key)
         return self._given(key)
 
-    def park(self, pod: Waiting, rejected_by: Iterable[str]) -> None:
+    def park(self, pod: QueuedPod, rejected_by: Iterable[str]) -> None:
         """Park an unschedulable pod, unless a helpful event arrived during its attempt."""
         if self._pods.get(pod.key) is not pod:
             return
@@ -224,14 +224,14 @@ class SchedulingQueue:
         else:
             self._parked.add(pod)
 
-    def _missed(self, pod: Waiting) -> bool:
+    def _missed(self, pod: QueuedPod) -> bool:
         count = self._event_count - pod.seen
         if count > len(self._events):
             return True
         recent = itertools.islice(self._events, len(self._events) - count, None)
         return any(self._helps(pod, event) for event in recent)
 
-    def retry(self, pod: Waiting, *, soon: bool = False) -> None:
+    def retry(self, pod: QueuedPod, *, soon: bool = False) -> None:
         """Retry a pod after its back-off, following a transient error.
 
         With `soon`, it is also retried as soon as no other pod is active.
@@ -251,7 +251,7 @@ class SchedulingQueue:
                     if self._rules.helps(pod.pod, rejected_by, event):
                         self._unpark(pod)
 
-    def _helps(self, pod: Waiting, event: ClusterEvent) -> bool:
+    def _helps(self, pod: QueuedPod, event: ClusterEvent) -> bool:
         by = pod.rejected_by
         return self._rules.hears(by, event) and self._rules.helps(pod.pod, by, event)
 
@@ -262,15 +262,15 @@ class SchedulingQueue:
             if self._pods[key].failed_s <= oldest_s:
                 self._unpark(self._pods[key])
 
-    def _failed(self, pod: Waiting) -> None:
+    def _failed(self, pod: QueuedPod) -> None:
         pod.attempts += 1
         pod.failed_s = self._clock.now()
 
-    def _unpark(self, pod: Waiting) -> None:
+    def _unpark(self, pod: QueuedPod) -> None:
         self._parked.discard(pod)
         self._try(pod)
 
-    def _try(self, pod: Waiting) -> None:
+    def _try(self, pod: QueuedPod) -> None:
         """Activate a pod after its back-off, or park it if it is gated."""
         if closed := self._rules.gates(pod.pod):
             pod.rejected_by = closed
@@ -278,7 +278,7 @@ class SchedulingQueue:
         else:
             self._back_off(pod, may_be_early=True)
 
-    def _back_off(self, pod: Waiting, *, may_be_early: bool = False) -> None:
+    def _back_off(self, pod: QueuedPod, *, may_be_early: bool = False) -> None:
         left_s = 0.0
         if pod.attempts:
             delay_s = exponential_s(pod.attempts, self._first_backoff_s, self._max_backoff_s)
@@ -301,9 +301,9 @@ class SchedulingQueue:
         if key in self._pods:
             self._activate(self._pods[key])
 
-    def _activate(self, pod: Waiting) -> None:
+    def _activate(self, pod: QueuedPod) -> None:
         self._active.put(pod.key, self._order(pod))
         self._available.set()
 
-    def _order(self, pod: Waiting) -> Any:
+    def _order(self, pod: QueuedPod) -> Any:
         return self._rules.sort_key(pod.pod, pod.since_s)

@@ -48,11 +48,11 @@ class Reset:
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
+class GoAway:
     """The peer sent GOAWAY. It accepts no new streams, but open streams continue."""
 
 
-Event = Opened | Received | Finished | Reset | Left
+Event = Opened | Received | Finished | Reset | GoAway
 
 
 @dataclass(slots=True)
@@ -117,7 +117,7 @@ class Session:
             if frame.number() % 2 != self._own:
                 self._output.append(frames.ping(frame.number()))
         elif frame.type == frames.GOAWAY:
-            yield Left()
+            yield GoAway()
 
     def _syn_stream(self, frame: Control) -> Iterator[Event]:
         """Handle SYN_STREAM. Its headers are always decompressed, as later blocks depend on

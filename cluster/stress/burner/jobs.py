@@ -10,7 +10,7 @@ from functools import partial
 
 from actors.tasks import Tasks, alongside
 from cluster.chaos.history import Call
-from cluster.chaos.verdict import Observed, Row, objective, percentile
+from cluster.chaos.verdict import Observations, Row, objective, percentile
 from cluster.machinery.meta import Object
 from cluster.stress import pod_tracker, verdict
 from cluster.stress.burner import selecting
@@ -96,7 +96,7 @@ class Jobs:
         ):
             await asyncio.sleep(POLL_S)
 
-    def judge(self, seen: Observed, session: Session) -> Row:
+    def judge(self, seen: Observations, session: Session) -> Row:
         calls = {execution.job.name: execution.calls for execution in self._executions}
         with_pods = {pod.group for pod in self.tracker.pods}
         shared = [*_thresholds(self._config.settings)]

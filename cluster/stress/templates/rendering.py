@@ -34,12 +34,12 @@ class Template:
             self._named |= {node.text: node.body for node in each._nodes if node.kind == "define"}
 
     def render(self, data: Mapping[str, Any], *, allow_missing: bool = False) -> str:
-        rendering = _Rendering(self._named, allow_missing)
+        rendering = _Renderer(self._named, allow_missing)
         rendering.block(self._nodes, ChainMap({".": data, "$": data}), 0)
         return "".join(rendering.output)
 
 
-class _Rendering:
+class _Renderer:
     def __init__(self, named: Mapping[str, list[Node]], allow_missing: bool) -> None:
         self._named, self._allow_missing = named, allow_missing
         self.output: list[str] = []

@@ -34,7 +34,7 @@ from cluster.machinery.ip_families import IPV4, IPV6
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 from cluster.proxy import modes, rules, service_checks
 from cluster.proxy.locality import Ranges
-from cluster.proxy.rules import Frontend, Here, OwnedRules, Rule
+from cluster.proxy.rules import Frontend, LocalNode, OwnedRules, Rule
 
 T = TypeVar("T")
 Object = dict[str, Any]
@@ -244,13 +244,13 @@ class Services:
             self.lab.run(proxy.stop())
 
 
-def _here(node: str, family: str) -> Here:
+def _here(node: str, family: str) -> LocalNode:
     """Return the proxy's view of its node."""
     first, at = node == NODES[0], ip_families.BOTH.index(family)
     pods, every = (pod_range, pod_range_ipv6)[at](node), (PODS, PODS_IPV6)[at]
     machine = ((MACHINE, "127.0.0.1"), (MACHINE_IPV6, "::1"))[at] if first else ()
     ranges = Ranges(ip_network(pods), ip_network(every))
-    return Here(node, gateway(pods), ranges, beside=NODES, machine=machine, family=family)
+    return LocalNode(node, gateway(pods), ranges, beside=NODES, machine=machine, family=family)
 
 
 async def _applied(proxy: modes.Proxier, wanted: Mapping[Frontend, Rule]) -> object:

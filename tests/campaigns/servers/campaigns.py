@@ -14,7 +14,7 @@ from actors.seams.randomness import Randomness, seeded_randomness
 from actors.tasks import Tasks
 from campaigns.servers.processes import ServerProcesses
 from cluster.chaos import checker
-from cluster.chaos.history import WRITES, Call, Watched, Write
+from cluster.chaos.history import WRITES, Call, WatchRecord, Write
 from cluster.chaos.load import NAMES, NAMESPACE, Load
 from cluster.client import Client
 from cluster.machinery.status import ApiError
@@ -95,7 +95,7 @@ class Scene:
             for watched in self.load.watched:
                 await self._reached(watched, goal)
 
-    async def _reached(self, watched: Watched, goal: int) -> None:
+    async def _reached(self, watched: WatchRecord, goal: int) -> None:
         while True:
             if watched.reached >= goal:
                 return

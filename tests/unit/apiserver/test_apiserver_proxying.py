@@ -11,7 +11,7 @@ from cluster.apiserver.authn.user import User
 from cluster.apiserver.authz.attributes import Attributes, demanded
 from cluster.apiserver.handlers import log_options
 from cluster.apiserver.handlers.containers import choose_container
-from cluster.apiserver.handlers.proxying import Named, parse_name
+from cluster.apiserver.handlers.proxying import ProxyTarget, parse_name
 from cluster.apiserver.proxying import messages
 from cluster.apiserver.routing import Target
 from cluster.http.messages import Request, parse_query
@@ -32,13 +32,13 @@ def request(query: str = "", headers: dict[str, str] | None = None) -> Request:
 @pytest.mark.parametrize(
     ("text", "named"),
     [
-        ("web", Named("", "web", "")),
-        ("web:80", Named("", "web", "80")),
-        ("https:web:", Named("https", "web", "")),
-        (":web:http", Named("", "web", "http")),
+        ("web", ProxyTarget("", "web", "")),
+        ("web:80", ProxyTarget("", "web", "80")),
+        ("https:web:", ProxyTarget("https", "web", "")),
+        (":web:http", ProxyTarget("", "web", "http")),
     ],
 )
-def test_names_of_proxies(text: str, named: Named) -> None:
+def test_names_of_proxies(text: str, named: ProxyTarget) -> None:
     assert parse_name(text) == named
 
 

@@ -19,7 +19,7 @@ from cluster.chaos.evidence import Occurrence
 from cluster.chaos.experiment import Experiment, Target, moments, read
 from cluster.chaos.history import Call, Write
 from cluster.chaos.pod_lives import PodLives
-from cluster.chaos.verdict import Observed, judge
+from cluster.chaos.verdict import Observations, judge
 from cluster.machinery import config_files
 
 CATALOGUE = [
@@ -210,7 +210,7 @@ def wrote(revision: int, value: str) -> Call:
     return call
 
 
-def observed(**more: Any) -> Observed:
+def observed(**more: Any) -> Observations:
     killed = {
         "action": "Kill", "targets": ["store-0"], "problem": "", "atSeconds": 5.0, "forSeconds": 0,
         "place": "spec.faults[0]", "tookEffect": True, "evidence": {"processes exited": 1},
@@ -219,7 +219,7 @@ def observed(**more: Any) -> Observed:
     writes = [Write(7, "object-0", "value-1")]
     usual = {"calls": calls, "writes": writes, "whole_after_s": 1.0, "faults": [killed]}
     usual["workloads"] = ()
-    return Observed(0.0, 10.0, **{**usual, **more})
+    return Observations(0.0, 10.0, **{**usual, **more})
 
 
 @pytest.fixture

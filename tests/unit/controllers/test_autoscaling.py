@@ -72,11 +72,11 @@ def scale(current, wanted, memory=None, now_s=NOW_S, low=1, high=100, **behavior
 
 
 def test_by_default_going_up_doubles_or_adds_four_and_going_down_waits_five_minutes():
-    assert scale(2, 50) == decision.Limited(6, "ScaleUpLimit")
-    assert scale(10, 50) == decision.Limited(20, "ScaleUpLimit")
+    assert scale(2, 50) == decision.LimitedReplicas(6, "ScaleUpLimit")
+    assert scale(10, 50) == decision.LimitedReplicas(20, "ScaleUpLimit")
     memory = decision.Memory()
     assert scale(10, 10, memory).replicas == 10
-    assert scale(10, 2, memory, NOW_S + 200) == decision.Limited(10, "", True)
+    assert scale(10, 2, memory, NOW_S + 200) == decision.LimitedReplicas(10, "", True)
     assert scale(10, 2, memory, NOW_S + 301).replicas == 2
 
 
@@ -109,15 +109,15 @@ def test_policies_choose_and_disable():
         {"type": "Percent", "value": 50, "periodSeconds": 60},
     ]
     now = {"stabilizationWindowSeconds": 0, "policies": policies}
-    assert scale(10, 1, scaleDown=now) == decision.Limited(5, "ScaleDownLimit")
+    assert scale(10, 1, scaleDown=now) == decision.LimitedReplicas(5, "ScaleDownLimit")
     assert scale(10, 1, scaleDown={**now, "selectPolicy": "Min"}).replicas == 9
     assert scale(10, 1, scaleDown={**now, "selectPolicy": "Disabled"}).replicas == 10
 
 
 def test_bounds_of_the_spec_win():
-    assert scale(2, 9, high=3) == decision.Limited(3, "TooManyReplicas")
+    assert scale(2, 9, high=3) == decision.LimitedReplicas(3, "TooManyReplicas")
     down = {"stabilizationWindowSeconds": 0}
-    assert scale(5, 0, low=2, scaleDown=down) == decision.Limited(2, "TooFewReplicas")
+    assert scale(5, 0, low=2, scaleDown=down) == decision.LimitedReplicas(2, "TooFewReplicas")
 
 
 def test_a_quota_is_not_written_from_caches_that_lag_behind_it():

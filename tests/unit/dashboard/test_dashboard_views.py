@@ -12,10 +12,10 @@ import yaml
 
 from cluster.chaos import experiment, progress, runs
 from cluster.chaos.history import Call
-from cluster.chaos.verdict import Observed, timeline
+from cluster.chaos.verdict import Observations, timeline
 from cluster.dashboard import actions, feed, objects, views
 from cluster.dashboard.commands import Commands
-from cluster.dashboard.details import Fetched
+from cluster.dashboard.details import CachedDetail
 from cluster.dashboard.state import WINDOW_S, Series, State
 from cluster.dashboard.views import drawings
 from cluster.dashboard.views.page import Page, Settings
@@ -43,7 +43,7 @@ def pod(name: str, status: dict[str, Any], cpu: str = "1", node: str = "") -> ob
 
 def render(state: State, now_s: float = NOW, **query: str) -> str:
     details = Mock(
-        **{f"{name}.return_value": Fetched() for name in ("pod", "events", "component_log")}
+        **{f"{name}.return_value": CachedDetail() for name in ("pod", "events", "component_log")}
     )
     settings = Settings("test", False, {"quiet": HOSTILE})
     return views.render(Page(state, details, Commands([], [], Path()), settings, query, now_s))
@@ -211,4 +211,4 @@ def test_the_live_timeline_equals_that_of_the_report() -> None:
     live = progress.LoadTimeline()
     for now_s in (0.4, 1.0, 1.2, 5.5, 10.3):
         rows = live.until(now_s, 0.0, [call for call in calls if call.returned_s <= now_s])
-    assert rows == timeline(Observed(0.0, 10.3, calls))[:10]
+    assert rows == timeline(Observations(0.0, 10.3, calls))[:10]

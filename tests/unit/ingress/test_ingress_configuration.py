@@ -13,7 +13,7 @@ from cluster.ingress import configuration, registration, servers
 from cluster.ingress.attempts import Attempt
 from cluster.ingress.ingresses import ENTRIES, HTTP, HTTPS
 from cluster.ingress.plan import Plan, inner_ports
-from cluster.ingress.quoting import Unfit, template, token, word
+from cluster.ingress.quoting import UnusableText, template, token, word
 from cluster.ingress.routes import (
     Backend,
     Certificate,
@@ -61,7 +61,7 @@ def test_a_text_of_a_user_is_one_word_wherever_it_stands(text: str) -> None:
 def test_every_text_is_quoted_or_refused(text: str) -> None:
     try:
         quoted = word(text)
-    except Unfit:
+    except UnusableText:
         assert not text or not text.isprintable()
     else:
         assert shlex.split(quoted) == [text]
@@ -70,7 +70,7 @@ def test_every_text_is_quoted_or_refused(text: str) -> None:
 
 @pytest.mark.parametrize("name", ["", "a b", "a,b", "a)", "a\nb", "é"])
 def test_a_name_that_could_end_its_place_is_refused(name: str) -> None:
-    with pytest.raises(Unfit):
+    with pytest.raises(UnusableText):
         token(name)
 
 

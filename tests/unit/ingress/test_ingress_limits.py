@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.ingress import ingresses, nginx, plan
-from cluster.ingress.references import Known
+from cluster.ingress.references import ReferenceTargets
 
 SERVICES = {"ns/web": {"spec": {"ports": [{"port": 80}]}}}
 
@@ -24,7 +24,7 @@ def ingress(name: str, paths: list[str], annotations: dict[str, str]) -> dict[st
 def test_source_ranges_fail_closed_where_client_addresses_are_hidden() -> None:
     guarded = ingress("a", ["/"], {"allowlist-source-range": "10.0.0.0/8"})
     for sees_clients in (True, False):
-        found = ingresses.wanted(guarded, Known(SERVICES, {}, sees_clients=sees_clients))
+        found = ingresses.wanted(guarded, ReferenceTargets(SERVICES, {}, sees_clients=sees_clients))
         assert any(route.backends[0][1].service for route in found.routes) == sees_clients
         assert bool(found.problems) != sees_clients
 
@@ -32,7 +32,7 @@ def test_source_ranges_fail_closed_where_client_addresses_are_hidden() -> None:
 def test_the_ingress_that_exceeds_the_pattern_limit_is_closed() -> None:
     older = ingress("a", [f"/{n}/.*" for n in range(plan.PATTERNS_MAX)], {"use-regex": "true"})
     younger = ingress("b", ["/more/.*"], {"use-regex": "true"})
-    known = Known(SERVICES, {})
+    known = ReferenceTargets(SERVICES, {})
     routes = [route for each in (younger, older) for route in ingresses.wanted(each, known).routes]
     made = plan.Plan.of(ingresses.ENTRIES, routes, ())
     assert [owner.name for owner, _ in made.problems] == ["b"]

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from cluster.kubelet.eviction import disk, local_storage, measured, ranking, thresholds
-from cluster.kubelet.eviction.disk import Taken
+from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.pressure import Pressure
-from cluster.kubelet.eviction.thresholds import Observed, Threshold
+from cluster.kubelet.eviction.thresholds import SignalValue, Threshold
 from cluster.kubelet.host import host_info, node_object
 from cluster.kubelet.runtimes.base import Usage
 
@@ -61,20 +61,20 @@ def test_wrong_thresholds_are_told(config: dict[str, Any], why: str) -> None:
 
 def test_a_threshold_is_over_only_once_the_minimum_was_reclaimed() -> None:
     limit = Threshold("nodefs.available", "100", 0, "50")
-    assert limit.is_met(Observed(99, 1000), before=False)
-    assert limit.is_met(Observed(149, 1000), before=True)
-    assert not limit.is_met(Observed(150, 1000), before=True)
-    assert not limit.is_met(Observed(100, 1000), before=False)
+    assert limit.is_met(SignalValue(99, 1000), before=False)
+    assert limit.is_met(SignalValue(149, 1000), before=True)
+    assert not limit.is_met(SignalValue(150, 1000), before=True)
+    assert not limit.is_met(SignalValue(100, 1000), before=False)
 
 
 def test_soft_thresholds_wait_and_conditions_stay_for_a_while() -> None:
     soft = Threshold("memory.available", "100", 30)
-    pressure = Pressure().after({"memory.available": Observed(99, 1000)}, [soft], 0)
+    pressure = Pressure().after({"memory.available": SignalValue(99, 1000)}, [soft], 0)
     assert pressure.conditions(0, 300) == {"MemoryPressure"}
     assert pressure.due(29) is None
-    pressure = pressure.after({"memory.available": Observed(99, 1000)}, [soft], 30)
+    pressure = pressure.after({"memory.available": SignalValue(99, 1000)}, [soft], 30)
     assert pressure.due(30) == soft
-    pressure = pressure.after({"memory.available": Observed(500, 1000)}, [soft], 40)
+    pressure = pressure.after({"memory.available": SignalValue(500, 1000)}, [soft], 40)
     assert pressure.due(40) is None
     assert pressure.conditions(40, 300) == {"MemoryPressure"}
     assert pressure.conditions(330, 300) == frozenset()
@@ -82,7 +82,7 @@ def test_soft_thresholds_wait_and_conditions_stay_for_a_while() -> None:
 
 def test_memory_comes_first_and_what_is_not_seen_is_not_met() -> None:
     hard = [Threshold("pid.available", "10"), Threshold("memory.available", "10")]
-    low = Observed(1, 100)
+    low = SignalValue(1, 100)
     both = Pressure().after({"memory.available": low, "pid.available": low}, hard, 0)
     assert both.due(0) == hard[1]
     assert both.conditions(0, 0) == {"MemoryPressure", "PIDPressure"}
@@ -91,7 +91,7 @@ def test_memory_comes_first_and_what_is_not_seen_is_not_met() -> None:
 
 def candidate(of: dict[str, Any], memory: int = 0, pids: int = 0) -> ranking.Candidate:
     usage = {"main": Usage(working_set_bytes=memory, processes=pids)}
-    return measured.candidate(of, usage, Taken(), {})
+    return measured.candidate(of, usage, DiskFootprint(), {})
 
 
 def test_who_uses_more_than_was_asked_for_goes_first_then_low_priority() -> None:
@@ -115,7 +115,7 @@ def test_pods_of_the_node_itself_and_of_the_system_are_not_ended() -> None:
 
 
 def test_an_evicted_pod_is_told_why() -> None:
-    found = Observed(50 * MIB, 1024 * MIB)
+    found = SignalValue(50 * MIB, 1024 * MIB)
     text = ranking.message(
         candidate(pod("a", {"memory": "1Mi"}), 10 * MIB),
         Threshold("memory.available", "100Mi"),
@@ -158,7 +158,7 @@ def test_folders_are_measured_by_their_blocks_and_each_file_once(tmp_path: Path)
     taken = disk.of_folder(str(tmp_path))
     assert MIB <= taken.size_bytes < 2 * MIB
     assert taken.inodes == 3
-    assert disk.of_folder(str(tmp_path / "none")) == Taken()
+    assert disk.of_folder(str(tmp_path / "none")) == DiskFootprint()
 
 
 def test_signals_of_this_machine(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from kubelet_rig import Rig, run
 from patience import Limit
 
 from cluster.kubelet.cgroups import detection, resources
-from cluster.kubelet.eviction.thresholds import Observed
+from cluster.kubelet.eviction.thresholds import SignalValue
 
 Object = dict[str, Any]
 
@@ -295,9 +295,9 @@ class Signals:
     def __init__(self) -> None:
         self.low: set[str] = set()
 
-    def __call__(self) -> dict[str, Observed]:
+    def __call__(self) -> dict[str, SignalValue]:
         names = ("memory.available", "nodefs.available", "pid.available")
-        return {name: Observed(1 if name in self.low else 900, 1000) for name in names}
+        return {name: SignalValue(1 if name in self.low else 900, 1000) for name in names}
 
 
 def pressed(rig: Rig, type_: str) -> str:

@@ -321,7 +321,7 @@ def test_a_machine_goes_on_listening_to_the_router_that_gives_it_its_way_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By default the kernel ignores router advertisements once forwarding is enabled."""
-    way_out = machine_routes.Routed("up0", IPv6Network("::/0"), is_advertised=True)
+    way_out = machine_routes.HostRoute("up0", IPv6Network("::/0"), is_advertised=True)
     monkeypatch.setattr(machine_routes, "table_ipv6", lambda: [way_out])
 
     def work() -> None:

@@ -13,7 +13,7 @@ from cluster.kubelet.pods.pod_worker import (
     Finished,
     Health,
     Kill,
-    Observed,
+    ObservedPod,
     Start,
     StartFailure,
 )
@@ -42,16 +42,16 @@ def ended(name: str = "main", code: int = 1, attempt: int = 0, at_s: float = NOW
     return replace(done, exit_code=code, reason=reason)
 
 
-def healthy(*containers: Container) -> Observed:
+def healthy(*containers: Container) -> ObservedPod:
     health = {c.container_id: Health() for c in containers if c.running}
-    return Observed(containers, health, pod_ips=["127.8.1.2"])
+    return ObservedPod(containers, health, pod_ips=["127.8.1.2"])
 
 
-def decide(obj: dict[str, Any], observed: Observed, now_s: float = NOW_S) -> Decision:
+def decide(obj: dict[str, Any], observed: ObservedPod, now_s: float = NOW_S) -> Decision:
     return pod_worker.decide(obj, observed, now_s, Limits())
 
 
-def status(obj: dict[str, Any], observed: Observed, now_s: float = NOW_S) -> dict[str, Any]:
+def status(obj: dict[str, Any], observed: ObservedPod, now_s: float = NOW_S) -> dict[str, Any]:
     return pod_status.build(obj, observed, decide(obj, observed, now_s), now_s, ["127.8.1.1"])
 
 
@@ -61,8 +61,8 @@ def condition(found: dict[str, Any], type_: str) -> tuple[str, str]:
 
 
 def test_all_containers_of_a_new_pod_start() -> None:
-    assert decide(pod("a", "b"), Observed()).actions == (Start("a", 0), Start("b", 0))
-    found = status(pod("a", "b"), Observed())
+    assert decide(pod("a", "b"), ObservedPod()).actions == (Start("a", 0), Start("b", 0))
+    found = status(pod("a", "b"), ObservedPod())
     assert found["phase"] == "Pending"
     assert [s["state"] for s in found["containerStatuses"]] == [
         {"waiting": {"reason": "ContainerCreating"}}
@@ -71,7 +71,7 @@ def test_all_containers_of_a_new_pod_start() -> None:
 
 def test_init_containers_run_one_after_another_before_the_others() -> None:
     obj = pod("main", init=[{"name": "i1"}, {"name": "i2"}])
-    assert decide(obj, Observed()).actions == (Start("i1", 0),)
+    assert decide(obj, ObservedPod()).actions == (Start("i1", 0),)
     assert decide(obj, healthy(running("i1"))).actions == ()
     assert decide(obj, healthy(ended("i1", 0))).actions == (Start("i2", 0),)
     both = [ended("i1", 0), ended("i2", 0)]
@@ -94,7 +94,7 @@ def test_a_failed_init_container_fails_a_pod_that_never_restarts() -> None:
 
 def test_a_sidecar_must_be_started_before_the_rest_and_is_restarted() -> None:
     obj = pod("main", init=[{"name": "side", "restartPolicy": "Always"}], restartPolicy="Never")
-    slow = Observed((running("side"),), {"side-0": Health(started=False)})
+    slow = ObservedPod((running("side"),), {"side-0": Health(started=False)})
     assert decide(obj, slow).actions == ()
     assert decide(obj, healthy(running("side"))).actions == (Start("main", 0),)
     (start,) = decide(obj, healthy(ended("side", 0), running())).actions
@@ -180,7 +180,7 @@ def test_a_crash_loop_shows_what_happened_before() -> None:
 
 def test_a_container_that_cannot_be_created_waits_and_says_why() -> None:
     failure = StartFailure("CreateContainerConfigError", 'secret "s" not found', NOW_S + 5)
-    observed = Observed(failures={"main": failure})
+    observed = ObservedPod(failures={"main": failure})
     decision = decide(pod(), observed)
     assert (decision.actions, decision.wake_at_s) == ((), NOW_S + 5)
     (container,) = status(pod(), observed)["containerStatuses"]
@@ -191,12 +191,12 @@ def test_a_container_that_cannot_be_created_waits_and_says_why() -> None:
 def test_failed_probes_end_the_container_with_the_grace_of_the_probe() -> None:
     obj = pod(terminationGracePeriodSeconds=7)
     for health, word in [(Health(live=False), "liveness"), (Health(False, False), "startup")]:
-        observed = Observed((running(),), {"main-0": health})
+        observed = ObservedPod((running(),), {"main-0": health})
         (kill,) = decide(obj, observed).actions
         assert isinstance(kill, Kill)
         assert (kill.grace_s, word in kill.message) == (7, True)
     obj["spec"]["containers"][0]["livenessProbe"] = {"terminationGracePeriodSeconds": 1}
-    (kill,) = decide(obj, Observed((running(),), {"main-0": Health(live=False)})).actions
+    (kill,) = decide(obj, ObservedPod((running(),), {"main-0": Health(live=False)})).actions
     assert isinstance(kill, Kill)
     assert kill.grace_s == 1
 
@@ -204,7 +204,7 @@ def test_failed_probes_end_the_container_with_the_grace_of_the_probe() -> None:
 def test_readiness_needs_every_container_and_every_gate() -> None:
     obj = pod("a", "b", readinessGates=[{"conditionType": "x/y"}])
     a, b = running("a"), running("b")
-    half = Observed((a, b), {"a-0": Health(), "b-0": Health(ready=False)}, pod_ips=["1"])
+    half = ObservedPod((a, b), {"a-0": Health(), "b-0": Health(ready=False)}, pod_ips=["1"])
     assert condition(status(obj, half), "Ready") == ("False", "ContainersNotReady")
     assert condition(status(obj, healthy(a, b)), "ContainersReady") == ("True", "")
     assert condition(status(obj, healthy(a, b)), "Ready") == ("False", "ReadinessGatesNotReady")

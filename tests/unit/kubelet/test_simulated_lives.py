@@ -11,7 +11,7 @@ from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated import adoption, printed
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.heartbeats import Periods
-from cluster.kubelet.simulated.life import Life, advance
+from cluster.kubelet.simulated.life import PodLifecycle, advance
 from cluster.kubelet.simulated.metering import measure
 from cluster.kubelet.simulated.nodes import Model, new_nodes, status
 from cluster.kubelet.simulated.parsing import BehaviourError, of_node, of_pod, parse, rules
@@ -38,7 +38,7 @@ class Lived:
     def __init__(self, pod: Object, text: Object | None = None) -> None:
         self.pod = pod
         self.behaviour = parse(text or {})
-        self.life = Life(NOON_S, "10.0.0.2")
+        self.life = PodLifecycle(NOON_S, "10.0.0.2")
         self.now_s = NOON_S
         self.step = None
         self.seen: list[tuple[float, str]] = []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cluster.metrics import exposition, kinds
-from cluster.metrics.samples import Measured, Point, Samples, measured, used
+from cluster.metrics.samples import NodeSamples, Point, Samples, measured, used
 
 TEXT = """
 # HELP node_cpu_usage_seconds_total Cumulative cpu time
@@ -44,8 +44,10 @@ container_cpu_usage_seconds_total{container="c",namespace="n",node="b",pod="p"} 
 container_memory_working_set_bytes{container="c",namespace="n",node="b",pod="p"} 6 1000
 """
     found = measured(exposition.parse(text), 7.0)
-    assert found["a"] == Measured(Point(1.0, 1.0, 2.0))
-    assert found["b"] == Measured(Point(1.0, 3.0, 4.0), {("n", "p"): {"c": Point(1.0, 5.0, 6.0)}})
+    assert found["a"] == NodeSamples(Point(1.0, 1.0, 2.0))
+    assert found["b"] == NodeSamples(
+        Point(1.0, 3.0, 4.0), {("n", "p"): {"c": Point(1.0, 5.0, 6.0)}}
+    )
 
 
 def test_usage_is_processor_time_over_the_time_between_two_points() -> None:
@@ -72,9 +74,9 @@ def test_a_container_that_has_just_started_is_measured_from_its_start() -> None:
     assert (restarted.cores, restarted.window_s) == (0.2, 5.0)
 
 
-def at(at_s: float, cpu_s: float, **containers: float) -> Measured:
+def at(at_s: float, cpu_s: float, **containers: float) -> NodeSamples:
     points = {name: Point(at_s, cpu, 1024.0, 1.0) for name, cpu in containers.items()}
-    return Measured(Point(at_s, cpu_s, 1.0), {("n", "p"): points} if points else {})
+    return NodeSamples(Point(at_s, cpu_s, 1.0), {("n", "p"): points} if points else {})
 
 
 def test_the_last_two_measurements_of_a_node_count() -> None:

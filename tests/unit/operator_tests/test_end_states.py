@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from cluster.operator_tests.comparison import Expected, State, differences, state
-from cluster.operator_tests.written import Ignored
+from cluster.operator_tests.comparison import ExpectedState, State, differences, state
+from cluster.operator_tests.written import IgnoreRule
 
 A, B, C, D = (f"{letter * 8}-0000-0000-0000-000000000000" for letter in "abcd")
 
@@ -22,6 +22,6 @@ def test_entries_by_uid_are_compared_by_what_they_hold() -> None:
 
 
 def test_all_that_is_below_an_ignored_field_may_differ() -> None:
-    rule = Ignored(kind="Flow", name="*", field="status.peer")
-    expected = Expected([ended(peer={"a": 1}, peers=1)], [rule])
+    rule = IgnoreRule(kind="Flow", name="*", field="status.peer")
+    expected = ExpectedState([ended(peer={"a": 1}, peers=1)], [rule])
     assert [each.field for each in expected.compare(ended(peer=[2], peers=2))] == ["status.peers"]

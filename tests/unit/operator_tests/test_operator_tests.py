@@ -7,13 +7,13 @@ from typing import Any, cast
 import pytest
 
 from cluster.operator_tests import comparison, plans
-from cluster.operator_tests.comparison import Expected
+from cluster.operator_tests.comparison import ExpectedState
 from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import Miss, Old, Stop
 from cluster.operator_tests.record import Record
 from cluster.operator_tests.search import Search
 from cluster.operator_tests.verdict import FOUND, PASSED, UNDECIDED, Report, agreed, judge
-from cluster.operator_tests.written import Ignored, OperatorTest, read
+from cluster.operator_tests.written import IgnoreRule, OperatorTest, read
 
 WAIT = {"wait": {"kind": "shop", "name": "a", "until": "object.status.ready"}}
 STEPS: list[dict[str, Any]] = [
@@ -123,13 +123,13 @@ def test_pods_of_a_deployment_are_the_same_in_each_run() -> None:
 
 def test_what_differs_between_good_runs_or_may_differ_is_not_compared() -> None:
     good, again = comparison.state([a_map("a", "x1")]), comparison.state([a_map("a", "x2")])
-    assert Expected([good, again], ()).compare(comparison.state([a_map("a", "y3")])) == []
-    found = Expected([good], [Ignored("ConfigMap", "a", "data.at")]).compare(again)
+    assert ExpectedState([good, again], ()).compare(comparison.state([a_map("a", "y3")])) == []
+    found = ExpectedState([good], [IgnoreRule("ConfigMap", "a", "data.at")]).compare(again)
     assert [each.told for each in found] == ['ConfigMap default/a: data.text is "x2", not "x1"']
 
 
 def test_objects_that_are_missing_or_too_many_are_told() -> None:
-    found = Expected([comparison.state([a_map("a", "x")])], ())
+    found = ExpectedState([comparison.state([a_map("a", "x")])], ())
     told = [each.told for each in found.compare(comparison.state([a_map("b", "x")]))]
     assert told == ["ConfigMap default/a is missing", "ConfigMap default/b is there"]
 

@@ -9,7 +9,7 @@ from typing import Any
 from actors.seams import system_seams
 from cluster.proxy import health_checks
 from cluster.proxy.health_checks import Check, HealthChecks
-from cluster.proxy.rules import Here
+from cluster.proxy.rules import LocalNode
 
 SERVICE: dict[str, Any] = {
     "metadata": {"namespace": "ns", "name": "web"},
@@ -28,7 +28,7 @@ def test_a_node_counts_its_own_ready_endpoints_and_the_machine_those_of_all_its_
         endpoint("10.1.2.2", "n2", ready=True),
         endpoint("10.1.3.2", "n3", ready=True),
     ]
-    here = Here("n1", "10.1.1.1", beside=("n1", "n2"), machine=("192.0.2.7",))
+    here = LocalNode("n1", "10.1.1.1", beside=("n1", "n2"), machine=("192.0.2.7",))
     checks = health_checks.of_service(SERVICE, [{"endpoints": found}], here)
     assert {at: check.endpoints for at, check in checks.items()} == {
         ("10.1.1.1", 31000): 1,

@@ -11,7 +11,7 @@ import uvloop
 from cluster.machinery.endpoints import Backend
 from cluster.netfilter import virtual_servers
 from cluster.netfilter.ipvs import Real, Step, Table, Use, Virtual, leading_to, parse, steps
-from cluster.proxy.locality import Inside, Locality, Ranges
+from cluster.proxy.locality import InClusterBackends, Locality, Ranges
 from cluster.proxy.modes.ipvs import is_balanced
 from cluster.proxy.node_ranges import NodeRanges
 from cluster.proxy.rules import Frontend, Rule
@@ -76,7 +76,7 @@ POD = (Backend("10.16.1.2", 8080),)
         Rule("ns/web", (Backend("192.0.2.7", 443),)),
         Rule("ns/web", POD, 10800.0),
         Rule("ns/web", POD, locality=Locality(RANGES)),
-        Rule("ns/web", POD, inside=Inside((), POD)),
+        Rule("ns/web", POD, inside=InClusterBackends((), POD)),
         Rule("ns/web", POD, sources=("192.0.2.0/24",)),
         Rule("ns/web", POD, kind="Pod"),
     ],

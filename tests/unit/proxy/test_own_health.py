@@ -7,7 +7,7 @@ from typing import Any
 
 from cluster.proxy import own_health
 from cluster.proxy.own_health import State
-from cluster.proxy.rules import Here
+from cluster.proxy.rules import LocalNode
 
 AT_NODE, AT_LOCALHOST = ("10.1.1.1", 10256), ("127.0.0.1", 10249)
 
@@ -16,7 +16,7 @@ def asked(at: tuple[str, int], path: str, problem: str = "", **node: Any) -> tup
     """Status code and body."""
     found = {"metadata": {"name": "n1"}, "spec": node}
     state = State(lambda: problem, lambda: 60.0, lambda: found, lambda: 120.0)
-    here = Here("n1", "10.1.1.1", machine=("192.0.2.7", "127.0.0.1"))
+    here = LocalNode("n1", "10.1.1.1", machine=("192.0.2.7", "127.0.0.1"))
     answer = own_health.answers([here], "ipvs", state)[at].answer(path).decode()
     return int(answer.split()[1]), answer.partition("\r\n\r\n")[2]
 
@@ -42,4 +42,4 @@ def test_the_machine_itself_learns_the_mode() -> None:
 
 def test_a_node_without_an_address_answers_nowhere() -> None:
     state = State(str, float, lambda: None, float)
-    assert own_health.answers([Here("n1", machine=("127.0.0.1",))], "ipvs", state) == {}
+    assert own_health.answers([LocalNode("n1", machine=("127.0.0.1",))], "ipvs", state) == {}

@@ -14,9 +14,9 @@ from cluster.netfilter import interfaces
 from cluster.proxy import machine_addresses, rules
 from cluster.proxy.balancer import Balancer
 from cluster.proxy.locality import Ranges
-from cluster.proxy.rules import Frontend, Here, Rule
+from cluster.proxy.rules import Frontend, LocalNode, Rule
 
-HERE = Here("n1", "127.8.1.1")
+HERE = LocalNode("n1", "127.8.1.1")
 
 
 def service(**spec: Any) -> dict[str, Any]:
@@ -67,7 +67,7 @@ def test_a_client_of_another_node_that_comes_here_keeps_to_its_own() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     here, there = endpoint(2), {"addresses": ["10.8.2.7"], "nodeName": "n2", "conditions": {}}
     local = service(internalTrafficPolicy="Local")
-    found = rules.build([local], [piece(here, there)], Here("n1", "10.8.1.1", ranges))
+    found = rules.build([local], [piece(here, there)], LocalNode("n1", "10.8.1.1", ranges))
     rule = found[Frontend("127.9.0.5", 80, "TCP")]
     clients = ("10.8.1.9", "10.8.2.9", "10.8.3.9", "127.9.0.5")
     reached = [[backend.host for backend in rule.backends_of(client)] for client in clients]
@@ -82,7 +82,7 @@ def hinted(last: int, node: str, zone: str, *nodes: str) -> dict[str, Any]:
 
 def test_clients_reach_what_is_hinted_for_their_node_or_else_their_zone() -> None:
     def reached(node: str, zone: str, *endpoints: dict[str, Any]) -> list[str]:
-        found = rules.build([service()], [piece(*endpoints)], Here(node, zone=zone))
+        found = rules.build([service()], [piece(*endpoints)], LocalNode(node, zone=zone))
         backends = found[Frontend("127.9.0.5", 80, "TCP")].backends
         return [backend.host.split(".")[2] for backend in backends]
 
@@ -99,7 +99,7 @@ def test_clients_reach_what_is_hinted_for_their_node_or_else_their_zone() -> Non
 def test_clients_of_other_nodes_that_come_here_reach_what_is_near_to_them() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     slices = [piece(hinted(1, "n1", "a"), hinted(2, "n2", "b"))]
-    found = rules.build([service()], slices, Here("n1", "10.8.1.1", ranges, "a"))
+    found = rules.build([service()], slices, LocalNode("n1", "10.8.1.1", ranges, "a"))
     rule = found[Frontend("127.9.0.5", 80, "TCP")]
     clients = ("10.8.1.9", "10.8.2.9", "10.8.3.9")
     reached = [[backend.host for backend in rule.backends_of(client)] for client in clients]
@@ -110,7 +110,7 @@ NODE_PORT = {"name": "http", "port": 80, "nodePort": 30080}
 
 
 def test_node_ports_are_at_the_machines_addresses_too_and_shared_with_no_other_cluster() -> None:
-    here = Here("n1", "127.8.1.1", machine=("127.0.0.1", "192.0.2.7"))
+    here = LocalNode("n1", "127.8.1.1", machine=("127.0.0.1", "192.0.2.7"))
     found = rules.build([service(ports=[NODE_PORT])], [piece(endpoint(2))], here)
     at_machine = {f.host: rule for f, rule in found.items() if f.port == 30080}
     assert at_machine.keys() == {"127.8.1.1", "127.0.0.1", "192.0.2.7"}
@@ -120,7 +120,7 @@ def test_node_ports_are_at_the_machines_addresses_too_and_shared_with_no_other_c
 
 
 def test_at_the_machines_addresses_the_endpoints_of_all_its_nodes_are_local() -> None:
-    here = Here("n1", "127.8.1.1", beside=("n1", "n2"), machine=("192.0.2.7",))
+    here = LocalNode("n1", "127.8.1.1", beside=("n1", "n2"), machine=("192.0.2.7",))
     local = service(ports=[NODE_PORT], externalTrafficPolicy="Local")
     found = rules.build([local], [piece(endpoint(2), endpoint(3, "n2"), endpoint(4, "n3"))], here)
     reached = {f.host: [b.host for b in r.backends] for f, r in found.items() if f.port == 30080}
@@ -154,7 +154,7 @@ def test_a_node_among_the_sources_may_come_from_the_balanced_address_and_range_0
 def test_a_local_external_policy_holds_for_clients_outside_only() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     local = service(externalIPs=["192.0.2.9"], externalTrafficPolicy="Local")
-    here = Here("n1", "10.8.1.1", ranges, machine=("192.0.2.7",))
+    here = LocalNode("n1", "10.8.1.1", ranges, machine=("192.0.2.7",))
     found = rules.build([local], [piece(endpoint(2), endpoint(3, "n2"))], here)
     rule = found[Frontend("192.0.2.9", 80, "TCP")]
     reached = {
@@ -167,7 +167,7 @@ def test_a_local_external_policy_holds_for_clients_outside_only() -> None:
 def test_to_the_port_of_another_node_a_pod_is_a_client_from_outside() -> None:
     ranges = Ranges(IPv4Network("10.8.1.0/24"), IPv4Network("10.8.0.0/16"))
     local = service(ports=[NODE_PORT], externalTrafficPolicy="Local")
-    found = rules.build([local], [piece(endpoint(3, "n2"))], Here("n1", "10.8.1.1", ranges))
+    found = rules.build([local], [piece(endpoint(3, "n2"))], LocalNode("n1", "10.8.1.1", ranges))
     rule = found[Frontend("10.8.1.1", 30080, "TCP")]
     assert [len(rule.backends_of(client)) for client in ("10.8.1.9", "10.8.3.9")] == [1, 0]
 
@@ -197,7 +197,7 @@ def test_of_the_loopback_interface_only_127_0_0_1_is_the_machines(
 
 @pytest.mark.parametrize("spec", [{"clusterIP": "None"}, {"type": "ExternalName"}])
 def test_services_without_an_address_have_no_rule(spec: dict[str, Any]) -> None:
-    assert rules.build([service(**spec)], [piece(endpoint(2))], Here("n1")) == {}
+    assert rules.build([service(**spec)], [piece(endpoint(2))], LocalNode("n1")) == {}
 
 
 def test_a_port_of_another_name_or_no_endpoint_gives_no_listener() -> None:

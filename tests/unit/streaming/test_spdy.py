@@ -21,7 +21,7 @@ from cluster.streaming.spdy.headers import (
 )
 from cluster.streaming.spdy.session import (
     Finished,
-    Left,
+    GoAway,
     Opened,
     Received,
     Reset,
@@ -198,7 +198,7 @@ def test_data_for_a_stream_that_never_was_ends_the_connection() -> None:
 def test_goaway_is_told() -> None:
     client, server = Session(client=True), Session()
     client.leave()
-    assert list(server.receive(client.output())) == [Left()]
+    assert list(server.receive(client.output())) == [GoAway()]
 
 
 @given(st.data())

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.chaos.history import Call
-from cluster.chaos.verdict import Observed
+from cluster.chaos.verdict import Observations
 from cluster.stress import faults, profile, verdict
 from cluster.stress.pod_tracker import READY, PodTimes
 
@@ -33,7 +33,7 @@ def judged(
     pods = [PodTimes(profile.PODS, 1.0, {READY: each}) for each in starts_s]
     found = verdict.Findings(pods=pods, steady_s=steady_s)
     found.objectives += verdict.set_objectives(limits.pods(3, 1), calls, found, 10.0)
-    seen = Observed(0.0, 10.0, calls=calls, interrupted=not in_time)
+    seen = Observations(0.0, 10.0, calls=calls, interrupted=not in_time)
     result = verdict.judge(seen, found, limits.failed_percent)
     return result["verdict"], result["reasons"]
 

@@ -50,7 +50,7 @@ _NOT_FOUND_CODE, _NOT_RUN_CODE, _TIMED_OUT_CODE = 127, 126, -1
 
 
 @dataclass(frozen=True)
-class _Shared:
+class _ExistingSandbox:
     """An existing sandbox. Its `config` is sent with each container that is created in it."""
 
     sandbox_id: str
@@ -85,7 +85,7 @@ class CriRuntime(ManagedRuntime):
         self._client = CriClient(endpoint)
         self.images = CriImages(self._client)
         self._logs = LogFiles(log_size_bytes_max, log_files_max, self._reopen_log)
-        self._shared: dict[str, _Shared] = {}
+        self._shared: dict[str, _ExistingSandbox] = {}
         self._sandboxes: dict[str, set[str]] = defaultdict(set)
         self._look = asyncio.Event()
         self._list_s = _LIST_S
@@ -275,7 +275,9 @@ class CriRuntime(ManagedRuntime):
         self._shared[sandbox.uid] = shared
         return shared.addresses
 
-    async def _ready_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _Shared | None:
+    async def _ready_sandbox(
+        self, sandbox: PodSandbox, found: Sequence[Any]
+    ) -> _ExistingSandbox | None:
         """Return the newest ready sandbox, which may come from a call that got no response."""
         known = self._shared.get(sandbox.uid)
         self._sandboxes[sandbox.uid] |= {each.id for each in found}
@@ -287,7 +289,7 @@ class CriRuntime(ManagedRuntime):
             return known
         return await self._shared_of(sandbox, newest.id, newest.metadata.attempt)
 
-    async def _new_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _Shared:
+    async def _new_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _ExistingSandbox:
         """Create a sandbox to replace the stopped ones, whose containers are stopped too."""
         for each in found:
             await self._stop_sandbox(each.id)
@@ -305,7 +307,9 @@ class CriRuntime(ManagedRuntime):
             config.linux.cgroup_parent = f"/{self._groups.name}/{sandbox.cgroup_parent}"
         return config
 
-    async def _shared_of(self, sandbox: PodSandbox, sandbox_id: str, attempt: int) -> _Shared:
+    async def _shared_of(
+        self, sandbox: PodSandbox, sandbox_id: str, attempt: int
+    ) -> _ExistingSandbox:
         addresses: list[str] = []
         if not (self._on_host or sandbox.host_network):
             request = pb.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
@@ -313,7 +317,7 @@ class CriRuntime(ManagedRuntime):
             network = answer.status.network
             every = [network.ip, *(each.ip for each in network.additional_ips)]
             addresses = [ip for ip in every if ip]
-        return _Shared(sandbox_id, self._config(sandbox, attempt), addresses, attempt)
+        return _ExistingSandbox(sandbox_id, self._config(sandbox, attempt), addresses, attempt)
 
     async def stop_pod(self, pod_uid: str) -> None:
         for sandbox in await self._list_sandboxes(pod_uid):

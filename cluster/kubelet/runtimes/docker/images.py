@@ -20,7 +20,7 @@ class DockerImages:
     def __init__(self, engine: Engine, data_dir: str, pinned: str = "") -> None:
         """`pinned` names an image that is kept even if no container uses it."""
         self._engine, self._pinned = engine, pinned
-        self._pulled = _Pulled(os.path.join(data_dir, "pulled-images.json"))
+        self._pulled = _PullRecords(os.path.join(data_dir, "pulled-images.json"))
 
     async def find(self, reference: str) -> Image | None:
         try:
@@ -76,7 +76,7 @@ class DockerImages:
         return {each["ImageID"] for each in found}
 
 
-class _Pulled:
+class _PullRecords:
     """A file that records the images that this node pulled, with their names at that time."""
 
     def __init__(self, path: str) -> None:

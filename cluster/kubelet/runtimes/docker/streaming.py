@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from actors.tasks import Tasks
-from cluster.kubelet.runtimes.interactive import Pieces, StreamOptions
+from cluster.kubelet.runtimes.interactive import OutputQueue, StreamOptions
 from cluster.streaming.link import SHORT_LINGER_S, Link
 
 STDOUT, STDERR = 1, 2
@@ -70,8 +70,8 @@ class HijackedStreams:
         self._link, self._output = link, OutputReader(link.read)
         self._resize, self._ended, self._tty = resize, ended, wanted.tty
         self.stdin = _Input(link) if wanted.stdin else None
-        self.stdout = Pieces() if wanted.stdout else None
-        self.stderr = Pieces() if wanted.stderr and not wanted.tty else None
+        self.stdout = OutputQueue() if wanted.stdout else None
+        self.stderr = OutputQueue() if wanted.stderr and not wanted.tty else None
         self._tasks = Tasks()
         self._pump = self._tasks.run("docker stream", self._distribute())
 

@@ -24,7 +24,7 @@ from cluster.kubelet.runtimes.helpers import (
     sysctl,
 )
 from cluster.kubelet.runtimes.helpers.become import HostHandles
-from cluster.kubelet.runtimes.helpers.bundle import PAUSE, Bundle, Json, Started, init_pid
+from cluster.kubelet.runtimes.helpers.bundle import PAUSE, Bundle, Json, StartedProcess, init_pid
 
 _NEW = {
     "network": linux.CLONE_NEWNET,
@@ -39,7 +39,7 @@ _MESSAGE_BYTES_MAX = 4096
 Pipes = Sequence[int | None]
 
 
-def start(bundle: Bundle, pipes: Pipes) -> Started:
+def start(bundle: Bundle, pipes: Pipes) -> StartedProcess:
     """Start the container's first process. Raises OSError."""
     namespaces, users = bundle.namespaces, None
     if "user" in namespaces:
@@ -57,7 +57,7 @@ def start(bundle: Bundle, pipes: Pipes) -> Started:
     return started._replace(mounts=mounts)
 
 
-def execute(bundle: Bundle, process: Json, pipes: Pipes) -> Started:
+def execute(bundle: Bundle, process: Json, pipes: Pipes) -> StartedProcess:
     """Start another process in a running container. Raises OSError."""
     inside = f"/proc/{init_pid(bundle.folder)}/ns"
     if bundle.record["isolation"] == "user":
@@ -84,7 +84,7 @@ def _open_if_other(directory: str, kind: str) -> int | None:
 
 def _fork(
     child: Callable[[socket.socket], None], on_mounted: Callable[[int], None] = lambda _pid: None
-) -> Started:
+) -> StartedProcess:
     """Run `child` in a new process, and wait until it has executed its program or failed."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     become.seal()
@@ -100,7 +100,7 @@ def _fork(
             os._exit(1)
     theirs.close()
     try:
-        return Started(pid, _follow(ours, partial(on_mounted, pid)))
+        return StartedProcess(pid, _follow(ours, partial(on_mounted, pid)))
     except BaseException:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)

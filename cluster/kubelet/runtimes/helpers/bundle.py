@@ -46,7 +46,7 @@ class Bundle(NamedTuple):
         return bool(self.namespaces.get("pid")) and not self.cgroup
 
 
-class Started(NamedTuple):
+class StartedProcess(NamedTuple):
     """A process that an executor has started. Its parent is the closest subreaper or the caller."""
 
     pid: int

@@ -13,13 +13,13 @@ import socket
 import subprocess
 from collections.abc import Sequence
 
-from cluster.kubelet.runtimes.helpers.bundle import Bundle, Json, Started
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, Json, StartedProcess
 
 STATE = "state"
 _CONTROL_TIMEOUT_S = 10.0
 
 
-def start(bundle: Bundle, pipes: Sequence[int | None]) -> Started:
+def start(bundle: Bundle, pipes: Sequence[int | None]) -> StartedProcess:
     """Start the container's first process. Raises OSError."""
     # With cgroup v1, `cgroupsPath` is relative to the runtime's own cgroup in each hierarchy.
     for path in bundle.cgroup.get("parents", ()):
@@ -37,7 +37,7 @@ def start(bundle: Bundle, pipes: Sequence[int | None]) -> Started:
     return started._replace(mounts=mounts)
 
 
-def execute(bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> Started:
+def execute(bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> StartedProcess:
     """Start another process in a running container. Raises OSError."""
     name = f"exec-{os.getpid()}"
     path = os.path.join(bundle.folder, f"{name}.json")
@@ -79,7 +79,7 @@ def _control(folder: str, record: Json, *words: str) -> bool:
 
 def _detach(
     bundle: Bundle, words: list[str], name: str, pipes: Sequence[int | None], has_terminal: bool
-) -> Started:
+) -> StartedProcess:
     """Call the runtime. Its temporary files in the bundle begin with `name`."""
     os.chdir(bundle.folder)  # The socket's absolute path could exceed the limit for addresses.
     log, pid_file = (os.path.join(bundle.folder, f"{name}.{end}") for end in ("log", "pid"))
@@ -99,7 +99,7 @@ def _detach(
                 raise OSError(f"{os.path.basename(command[0])}: {cause}")
             with open(pid_file, encoding="utf-8") as file:
                 pid = int(file.read())
-            return Started(pid, _receive_terminal(listener) if has_terminal else None)
+            return StartedProcess(pid, _receive_terminal(listener) if has_terminal else None)
     finally:
         for path in (log, pid_file, console):
             with contextlib.suppress(FileNotFoundError):

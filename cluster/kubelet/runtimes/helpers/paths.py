@@ -20,7 +20,7 @@ _LINKS_MAX = 40
 _NULL_DEVICE = os.makedev(1, 3)
 
 
-class Resolved(NamedTuple):
+class ResolvedPath(NamedTuple):
     descriptor: int
     """Opened with O_PATH."""
     path: str
@@ -28,7 +28,7 @@ class Resolved(NamedTuple):
 
 
 @contextlib.contextmanager
-def resolve(root: int, path: str, create: Create = "") -> Iterator[Resolved]:
+def resolve(root: int, path: str, create: Create = "") -> Iterator[ResolvedPath]:
     """Open `path` below `root`. With `create`, create missing components. Raises OSError."""
     opened: list[tuple[str, int]] = []
     try:
@@ -37,7 +37,7 @@ def resolve(root: int, path: str, create: Create = "") -> Iterator[Resolved]:
         except OSError as error:
             raise OSError(error.errno, error.strerror, path) from None
         last = opened[-1][1] if opened else root
-        yield Resolved(last, "/" + "/".join(name for name, _ in opened))
+        yield ResolvedPath(last, "/" + "/".join(name for name, _ in opened))
     finally:
         for _, descriptor in opened:
             os.close(descriptor)
@@ -94,7 +94,7 @@ def directory(path: str) -> Iterator[int]:
         os.close(descriptor)
 
 
-def reopen(root: int, found: Resolved, flags: int) -> int:
+def reopen(root: int, found: ResolvedPath, flags: int) -> int:
     """Open a resolved file for I/O. This needs no /proc, which a container could have replaced."""
     parent, name = os.path.split(found.path)
     with resolve(root, parent) as above:

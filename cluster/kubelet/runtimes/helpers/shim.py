@@ -30,7 +30,7 @@ from cluster.kubelet.runtimes.helpers import (
     streams,
     terminal,
 )
-from cluster.kubelet.runtimes.helpers.bundle import Bundle, Started, write_json
+from cluster.kubelet.runtimes.helpers.bundle import Bundle, StartedProcess, write_json
 from cluster.kubelet.runtimes.helpers.polling import Poller
 
 KILL_NOW = signal.SIGRTMIN + 1
@@ -139,7 +139,7 @@ class _Shim:
         external.delete(self._container.folder, self._record)
         self._record_exit(out_of_memory)
 
-    def _wait_for_creator(self, pipes: streams.Pipes) -> Started:
+    def _wait_for_creator(self, pipes: streams.Pipes) -> StartedProcess:
         ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self._creator = os.fork()
         if self._creator == 0:
@@ -157,7 +157,7 @@ class _Shim:
         if not message.startswith(b"\0"):
             raise OSError(message.decode(errors="replace") or "killed while it was being created")
         mounts = descriptors.pop() if self._container.is_tracked_by_mounts else None
-        return Started(int(message[1:]), descriptors[0] if descriptors else None, mounts)
+        return StartedProcess(int(message[1:]), descriptors[0] if descriptors else None, mounts)
 
     def _keep_image(self) -> None:
         """Lock the image, so that it is not removed while the container runs."""

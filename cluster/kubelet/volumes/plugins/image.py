@@ -12,7 +12,7 @@ import os
 
 from cluster.kubelet.containers.environment import ConfigError
 from cluster.kubelet.images.access import ImageAccess
-from cluster.kubelet.images.local import LocalImages, Prepared
+from cluster.kubelet.images.local import LocalImages, UnpackedImage
 from cluster.kubelet.images.manager import policy_of, pull_secrets
 from cluster.kubelet.images.names import InvalidName
 from cluster.kubelet.runtimes.images import PullFailed
@@ -55,7 +55,7 @@ class ImageVolume:
 
     async def _prepare(
         self, reference: str, policy: str, secrets: list[Object], pod: Object
-    ) -> Prepared:
+    ) -> UnpackedImage:
         policy = policy or policy_of({"image": reference})
 
         async def given() -> list[Object]:

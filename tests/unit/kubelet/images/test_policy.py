@@ -13,7 +13,7 @@ from cluster.kubelet.containers.backoff import Limits
 from cluster.kubelet.host import node_object
 from cluster.kubelet.images import collection
 from cluster.kubelet.images.access import ImageAccess
-from cluster.kubelet.images.collection import Disk, ImageCollector, Seen, Thresholds
+from cluster.kubelet.images.collection import Disk, ImageCollector, ImageUsage, Thresholds
 from cluster.kubelet.images.manager import ImageManager, ImageNotReady, Request, policy_of
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import Verification
@@ -187,11 +187,11 @@ def image(name: str, size_bytes: int = 10, **more: Any) -> Image:
 def test_images_go_in_the_order_of_their_last_use() -> None:
     images = [image("new"), image("used"), image("old"), image("never"), image("kept", pinned=True)]
     seen = {
-        "sha256:new": Seen(990),
-        "sha256:used": Seen(0, 1000),
-        "sha256:old": Seen(0, 500),
-        "sha256:never": Seen(1),
-        "sha256:kept": Seen(0),
+        "sha256:new": ImageUsage(990),
+        "sha256:used": ImageUsage(0, 1000),
+        "sha256:old": ImageUsage(0, 500),
+        "sha256:never": ImageUsage(1),
+        "sha256:kept": ImageUsage(0),
     }
     found = collection.choose(images, {"used"}, seen, 1000, 120)
     assert [each.tags[0] for each in found] == ["never", "old"]

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.layers import Bounds, Unpacked, unpack
+from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 
 CASES = int(os.environ.get("RAYKUBE_CASES", "300"))
 NAMES = ("a", "b")
@@ -104,7 +104,7 @@ def test_random_layers_change_nothing_outside_their_root(made: Any, tmp_path: Pa
         before, layers = snapshot(tmp_path, root), LayerGenerator(seed, sentinel).layers()
         try:
             for layer in layers:
-                unpack(io.BytesIO(made.tar_of(*layer)), str(root), Bounds(), Unpacked())
+                unpack(io.BytesIO(made.tar_of(*layer)), str(root), Bounds(), UnpackTotals())
             accepted += 1
         except BadImage:
             pass

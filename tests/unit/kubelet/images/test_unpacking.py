@@ -18,14 +18,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cluster.kubelet.images.documents import BadImage
-from cluster.kubelet.images.layers import Bounds, Unpacked, unpack
+from cluster.kubelet.images.layers import Bounds, UnpackTotals, unpack
 
 State = Callable[[], dict[str, bytes]]
 
 
-def lay(root: Path, *layers: bytes, bounds: Bounds | None = None) -> Unpacked:
+def lay(root: Path, *layers: bytes, bounds: Bounds | None = None) -> UnpackTotals:
     root.mkdir(exist_ok=True)
-    so_far = Unpacked()
+    so_far = UnpackTotals()
     for layer in layers:
         unpack(io.BytesIO(layer), str(root), bounds or Bounds(), so_far)
     return so_far
@@ -197,7 +197,7 @@ def test_a_header_that_claims_gigabytes_is_refused_unread(tmp_path: Path) -> Non
 def test_a_layer_that_is_not_what_the_config_says_is_refused(made: Any, tmp_path: Path) -> None:
     data = made.tar_of(("a", b"1"))
     (tmp_path / "root").mkdir()
-    arguments = (str(tmp_path / "root"), Bounds(), Unpacked())
+    arguments = (str(tmp_path / "root"), Bounds(), UnpackTotals())
     unpack(io.BytesIO(gzip.compress(data)), *arguments, made.digest(data))
     with pytest.raises(BadImage, match="not what the config says"):
         unpack(io.BytesIO(data), *arguments, made.digest(b"other"))
@@ -208,7 +208,7 @@ def test_layers_may_be_compressed_by_zstd(made: Any, tmp_path: Path, frame_ahead
     data = made.tar_of(("a", bytes(3 << 20)), ("b", b"2"))
     packed = frame_ahead + zstd.compress(data[: 1 << 20]) + zstd.compress(data[1 << 20 :])
     (tmp_path / "root").mkdir()
-    unpack(io.BytesIO(packed), str(tmp_path / "root"), Bounds(), Unpacked(), made.digest(data))
+    unpack(io.BytesIO(packed), str(tmp_path / "root"), Bounds(), UnpackTotals(), made.digest(data))
     assert (tmp_path / "root" / "a").stat().st_size == 3 << 20
     assert (tmp_path / "root" / "b").read_bytes() == b"2"
 
