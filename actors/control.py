@@ -83,7 +83,7 @@ def call(folder: str, request: dict[str, Any], *, timeout_s: float = 30.0) -> An
             connection.sendall(json.dumps(request).encode() + b"\n")
             reply = json.loads(connection.makefile("rb").readline() or b"{}")
         except (OSError, ValueError) as error:
-            raise HostUnavailable(f"the supervisor does not answer: {error}") from error
+            raise HostUnavailable(f"the supervisor does not respond: {error}") from error
     if "error" in reply:
         raise ActorError(reply["error"])
     return reply.get("result")

@@ -45,7 +45,7 @@ def _is_default(value: Any, type_: Any) -> bool:
 
 def _unknown(kind: type, name: str, known: list[str]) -> str:
     near = difflib.get_close_matches(name, known, n=1)
-    hint = f"did you mean {near[0]}?" if near else f"there are {', '.join(sorted(known))}"
+    hint = f"did you mean {near[0]}?" if near else f"expected one of {', '.join(sorted(known))}"
     return f"{_component(kind)} has no setting {name}: {hint}"
 
 

@@ -70,7 +70,7 @@ def check(address: str) -> None:
     try:
         socket.create_connection((host.strip("[]"), int(port)), timeout=_HEAD_TIMEOUT_S).close()
     except OSError as error:
-        text = f"Ray's head at {found} does not answer ({error}): start Ray there again"
+        text = f"Ray's head at {found} does not respond ({error}): start Ray there again"
         raise HostUnavailable(text) from error
     if ray_version.is_known(ray.__version__):
         with _without_output():

@@ -71,7 +71,7 @@ async def inject(seams: Seams, injection: Injection, own: Own | None = None) -> 
     faults = {**process_faults.faults(seams), **(own or {})}
     if (fault := faults.get(injection.fault)) is None:
         known = ", ".join(sorted(faults))
-        raise ActorError(f"no fault named {injection.fault!r}; there are: {known}")
+        raise ActorError(f"no fault named {injection.fault!r}; available faults: {known}")
     await _awaited(fault.check(injection))
     if not injection.dry_run:
         await _begin(fault, injection)

@@ -201,7 +201,7 @@ def typed(obj: Object, form: Kind | None = None) -> Kind:
 
 
 def report(request: Request, findings: list[str]) -> None:
-    """Report findings: Strict raises Unfit, Warn adds warnings, and Ignore does nothing."""
+    """Report findings: Strict raises SchemaMismatch, Warn adds warnings, Ignore does nothing."""
     if not findings:
         return
     mode = field_validation(request)

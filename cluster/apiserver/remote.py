@@ -71,7 +71,7 @@ class KubeconfigWebhook:
         except (ClientError, OSError, ssl.SSLError) as error:
             raise RemoteError(str(error)) from error
         if not 200 <= answer.status < 300:
-            raise RemoteError(f"{self._target}: the server answered {answer.status}")
+            raise RemoteError(f"{self._target}: the server returned {answer.status}")
 
     async def _ask(self, headers: Mapping[str, str], body: bytes) -> dict[str, Any]:
         return await _exchange(
@@ -94,9 +94,9 @@ async def _exchange(
     except (ClientError, OSError, ssl.SSLError) as error:
         raise RemoteError(str(error)) from error
     if answer.status not in (200, 201):
-        raise RemoteError(f"{target}: the server answered {answer.status}")
+        raise RemoteError(f"{target}: the server returned {answer.status}")
     if len(answer.body) > MAX_BYTES:
-        raise RemoteError(f"{target}: the answer is larger than {MAX_BYTES} bytes")
+        raise RemoteError(f"{target}: the response is larger than {MAX_BYTES} bytes")
     try:
         return json_codec.decode(answer.body)
     except BadRequest as error:

@@ -180,7 +180,7 @@ def _signer(seams: Seams, config: Mapping[str, Any]) -> Signer:
     if config.get("signing_endpoint"):
         if config.get("key") or config.get("keys"):
             text = "signing_endpoint and key are mutually exclusive"
-            raise ValueError(f"service_account: {text}: the signer tells the keys")
+            raise ValueError(f"service_account: {text}: the external signer provides the keys")
         from cluster.apiserver.authn.external_signer import ExternalSigner
 
         return ExternalSigner(str(config["signing_endpoint"]), seams)

@@ -169,11 +169,11 @@ class WebhookClient:
     def _decoded(self, status: int, answer: bytes) -> dict[str, Any]:
         if status != 200:
             shown = answer[:1024].decode("utf-8", "replace").strip()
-            raise WebhookError(f"the server answered {status}: {shown}")
+            raise WebhookError(f"the server returned {status}: {shown}")
         try:
             return json_codec.decode(answer)
         except BadRequest as error:
-            raise WebhookError(f"the answer cannot be read: {error}") from error
+            raise WebhookError(f"failed to decode the response: {error}") from error
 
     async def _dial(self, endpoint: Endpoint) -> Connection:
         try:

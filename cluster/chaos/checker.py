@@ -165,14 +165,14 @@ def _answered(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
 def _is_there(call: Call, truth: StoreHistory) -> Iterator[str]:
     write = truth.at(call.name, call.revision)
     if write is None or write.revision != call.revision or write.value != call.value:
-        yield f"{call} told {call.value} at {call.revision}, the store has {write or 'nothing'}"
+        yield f"{call} reported {call.value} at {call.revision}, the store has {write or 'nothing'}"
 
 
 def _in_place(call: Call, truth: StoreHistory) -> Iterator[str]:
     """Check that a write was applied to the state that it required."""
     before = truth.at(call.name, call.revision - 1)
     existed = before is not None and before.value is not None
-    made_on = f"was made on {before or 'nothing'}"
+    made_on = f"was based on {before or 'nothing'}"
     if existed == (call.verb == "create"):
         yield f"{call} at {call.revision} {made_on}"
     if call.basis and (before is None or before.revision != call.basis):
@@ -183,7 +183,7 @@ def _of_its_time(call: Call, low: int, high: float, bounds: Bounds) -> Iterator[
     if call.revision < low:
         yield f"{call} is stale: {call.revision}, though {low} {bounds.known(low)}"
     if call.revision > high:
-        yield f"{call} is of {call.revision}, which was not there before {high}"
+        yield f"{call} is of {call.revision}, which did not exist before {high}"
 
 
 def _listed(call: Call, truth: StoreHistory) -> Iterator[str]:
@@ -199,7 +199,7 @@ def _refused(call: Call, truth: StoreHistory, bounds: Bounds) -> Iterator[str]:
     if call.detail == "NotFound" and all(states):
         yield f"{call} found nothing, but it was there from {low} to {high}"
     if call.detail == "AlreadyExists" and not any(states):
-        yield f"{call} found something, but it was not there from {low} to {high}"
+        yield f"{call} found an object that did not exist from {low} to {high}"
     if call.detail == "Conflict" and not truth.changes(call.name, call.basis, high):
         yield f"{call} met a conflict, but nothing has changed since {call.basis}"
 

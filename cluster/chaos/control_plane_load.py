@@ -13,10 +13,10 @@ from actors.seams.randomness import seeded_randomness
 from actors.tasks import Tasks
 from cluster.chaos import experiment
 from cluster.chaos.components import RunningComponents
-from cluster.chaos.followed import StoreWatch
 from cluster.chaos.history import Call, Write
 from cluster.chaos.load import NAMES, Load
 from cluster.chaos.members import Members
+from cluster.chaos.store_watch import StoreWatch
 from cluster.chaos.verdict import Observations
 from cluster.client import Client, ClientConfig
 from raftstore.client import StoreClient

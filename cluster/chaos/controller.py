@@ -12,7 +12,7 @@ from actors import added, control
 from actors.component import Config, Health
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.chaos import applied, execution, experiment, runs
+from cluster.chaos import execution, experiment, experiment_objects, runs
 from cluster.chaos.execution import Request
 from cluster.chaos.mesh.controller import MeshController
 from cluster.chaos.runner import Tell, admin_client
@@ -69,8 +69,8 @@ class Controller:
         client = admin_client(self._folder)  # The servers and certificates may have changed.
         try:
             if not self._is_defined:
-                await applied.define(client, experiment.definition())
-            waiting = await applied.next_waiting(client)
+                await experiment_objects.define(client, experiment.definition())
+            waiting = await experiment_objects.next_waiting(client)
             self._problem, self._is_defined = "", True
             if not self._is_my_turn():
                 return
@@ -78,9 +78,11 @@ class Controller:
             if waiting is not None:
                 with contextlib.suppress(runs.Busy), runs.turn(self._folder):
                     # Another controller may have finished it before the turn was free.
-                    if obj := await applied.next_waiting(client):
+                    if obj := await experiment_objects.next_waiting(client):
                         allowed = self._allow_commands
-                        await applied.run(client, obj, self._perform, allow_commands=allowed)
+                        await experiment_objects.run(
+                            client, obj, self._perform, allow_commands=allowed
+                        )
         finally:
             await client.close()
 

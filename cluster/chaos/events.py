@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Collection
 from typing import Any
 
-from cluster.chaos.followed import StoreWatch
+from cluster.chaos.store_watch import StoreWatch
 from raftstore.client import StoreClient
 from raftstore.types import WatchBatch
 

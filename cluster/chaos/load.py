@@ -9,8 +9,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import cast
 
 from actors.seams.randomness import Randomness
+from cluster.chaos.call_recording import noted
 from cluster.chaos.history import WRITES, Call, WatchEvent, WatchRecord
-from cluster.chaos.noting import noted
 from cluster.client import Client
 from cluster.client.errors import ClientError
 from cluster.machinery.meta import Object

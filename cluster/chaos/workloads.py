@@ -6,8 +6,8 @@ import time
 from collections.abc import AsyncIterator, Collection, Iterator
 from itertools import groupby
 
-from cluster.chaos.followed import StoreWatch
 from cluster.chaos.pod_lives import PodLives
+from cluster.chaos.store_watch import StoreWatch
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.verify import quiet

@@ -21,7 +21,7 @@ from cluster.client import Client, ClientConfig, EventRecorder, Informer
 from cluster.client.problem_events import ProblemEvents
 from cluster.dns import messages, zone
 from cluster.dns.faults import DnsFaults
-from cluster.dns.sent_answers import SentAnswers
+from cluster.dns.reply_cache import SentAnswers
 from cluster.dns.upstream import NoAnswer, Upstream, servers_of
 from cluster.machinery import ip_families
 

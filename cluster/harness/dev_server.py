@@ -64,7 +64,7 @@ class DevServer:
 
     async def obey(self, verb: str, name: str, *more: Any) -> str | dict[str, Evidence]:
         if name not in KINDS:
-            return f"no component {name!r}; there are: {', '.join(KINDS)}"
+            return f"no component {name!r}; available components: {', '.join(KINDS)}"
         if verb == "inject":
             return await self._inject(name, Injection(*more))
         if verb == "stop" and name in self._running:
@@ -75,7 +75,7 @@ class DevServer:
 
     async def _inject(self, name: str, injection: Injection) -> str | dict[str, Evidence]:
         if name not in self._running:
-            return f"{name} is away"
+            return f"{name} is down"
         own: Own = getattr(self._running[name], "faults", dict)()
         try:
             return await inject(self._seams, injection, own)

@@ -479,7 +479,7 @@ class HttpConnection(asyncio.Protocol):
         elif self._transport.is_closing():
             self._end_closing()
         elif self._task is None:
-            self._refuse(_Refused(408, "no request came in time"))
+            self._refuse(_Refused(408, "timed out waiting for a request"))
 
     def _end_closing(self) -> None:
         """Abort a closing connection, unless a slow client is still reading."""

@@ -22,7 +22,7 @@ from cluster.ingress.routes import (
 
 
 def lines(action: Action) -> Iterator[str]:
-    """Yield the backend lines for an action. Raises Unfit for text that cannot be quoted."""
+    """Yield the backend lines for an action. Raises UnusableText for text that cannot be quoted."""
     match action:
         case Reply(code, text):
             kind = "content-type text/plain string"

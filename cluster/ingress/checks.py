@@ -7,7 +7,7 @@ from cluster.ingress.routes import Route
 
 
 def check(route: Route) -> None:
-    """Raise Unfit if the route contains text that cannot be quoted."""
+    """Raise UnusableText if the route contains text that cannot be quoted."""
     list(conditions.of(route.match))
     for _, backend in route.backends:
         for action in backend.actions:

@@ -18,7 +18,7 @@ NORMALIZATION = (
 
 
 def of(match: Match) -> Iterator[str]:
-    """Yield conditions that must all hold; a leading "!" negates one. Raises Unfit."""
+    """Yield conditions that must all hold; a leading "!" negates one. Raises UnusableText."""
     yield from _host(match)
     yield from _path(match)
     if match.method:

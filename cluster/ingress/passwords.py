@@ -62,7 +62,7 @@ end, 2)
 
 
 def users(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """Parse lines of the form USER:HASH. Raises UnusableText, whose message never contains a hash."""
+    """Parse lines of the form USER:HASH. Raises UnusableText, which never quotes a hash."""
     found: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, entries), 1):
         if not line or line.startswith("#"):

@@ -17,7 +17,7 @@ _LITERAL = re.compile(r"[^\\.^$|?*+()\[\]{}]*")
 
 
 def validate(pattern: str) -> None:
-    """Raise Unfit unless the pattern can be embedded in a group."""
+    """Raise UnusableText unless the pattern can be embedded in a group."""
     word(pattern)
     if "\\Q" in pattern or "\\C" in pattern:
         raise UnusableText("\\Q and \\C are not supported; escape single characters instead")

@@ -30,7 +30,7 @@ def template(text: str, more: str = "") -> str:
 
 
 def token(text: str) -> str:
-    """Validate a name that is used as a function argument, such as a header. Raises UnusableText."""
+    """Validate a function argument that is a name, such as a header. Raises UnusableText."""
     if not _TOKEN.fullmatch(text) or len(text) > _MAX:
         raise UnusableText(f"{text!r} may have letters, digits, '.', '_' and '-' only")
     return text

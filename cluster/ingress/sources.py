@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from cluster.client import Client, Informer, Informers
 from cluster.ingress import ingresses, nginx, registration
 from cluster.ingress.gateway.attachment import AttachmentResult, attach
-from cluster.ingress.gateway.following import GatewayWatches
+from cluster.ingress.gateway.watches import GatewayWatches
 from cluster.ingress.plan import Plan
 from cluster.ingress.references import TLS_TYPE, ReferenceTargets, endpoints_of
 from cluster.ingress.registration import SERVICE_NAME, SLICES

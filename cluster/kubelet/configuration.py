@@ -175,7 +175,7 @@ def parse(given: Object) -> Object:
             continue
         if name not in _FIELDS:
             known = ", ".join(sorted(_FIELDS))
-            raise FieldError(name, f"{name} is not supported here; there are {known}")
+            raise FieldError(name, f"{name} is not supported here; expected one of {known}")
         key, convert = _FIELDS[name]
         try:
             _put(found, key, convert(value))

@@ -21,7 +21,7 @@ from cluster.kubelet.cpus import manager as cpu_manager
 from cluster.kubelet.cpus import numa
 from cluster.kubelet.cpus.manager import CpuManager
 from cluster.kubelet.cpus.settings import CpuSettings, check, reserved_count
-from cluster.kubelet.eviction import measured, thresholds
+from cluster.kubelet.eviction import measurements, thresholds
 from cluster.kubelet.eviction.manager import Endable, EvictionManager, Settings
 from cluster.kubelet.host import node_object
 from cluster.kubelet.host.node_shutdown import NodeShutdown
@@ -87,7 +87,7 @@ def evictions(
         transition_s=config["eviction_transition_s"],
         grace_max_s=config["eviction_grace_max_s"],
     )
-    observe = config["observe"] or (lambda: measured.signals(data_dir))
+    observe = config["observe"] or (lambda: measurements.signals(data_dir))
     return EvictionManager(seams, settings, data_dir, runtime, runners, observe, report, make_room)
 
 

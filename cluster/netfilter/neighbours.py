@@ -12,7 +12,7 @@ from ipaddress import IPv6Address, IPv6Network
 
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV6
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 from cluster.netfilter.rtnetlink import Netlink
 
 _ALLOWED = "/proc/sys/net/ipv6/conf/{}/proxy_ndp"
@@ -44,7 +44,7 @@ def _link_of(address: str) -> str:
     """Return the link whose network contains the address, or "" if a router forwards it here."""
     own = [
         route
-        for route in machine_routes.table_ipv6()
+        for route in host_routes.table_ipv6()
         if route.is_on_link
         and route.link != "lo"
         and route.to.prefixlen

@@ -12,8 +12,8 @@ from itertools import chain
 from typing import Any
 
 from cluster.machinery.meta import Object
+from cluster.operator_tests.definition_file import IgnoreRule
 from cluster.operator_tests.record import RANDOM, is_of_cluster
-from cluster.operator_tests.written import IgnoreRule
 
 Fields = dict[str, Any]
 State = dict[str, Fields]

@@ -68,7 +68,7 @@ class CrashDisturbance(Disturbance):
     def __init__(self, run: Run, plan: Stop) -> None:
         super().__init__(run)
         self._plan, self._has_killed = plan, False
-        self.doubt = f"the operator made no {plan.verb} of {plan.resource} number {plan.number}"
+        self.doubt = f"the operator never sent {plan.verb} of {plan.resource} number {plan.number}"
 
     def before_start(self) -> None:
         requests = {"verbs": [self._plan.verb], "resources": [self._plan.resource]}

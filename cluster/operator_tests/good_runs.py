@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from cluster.operator_tests.comparison import ExpectedState, State
+from cluster.operator_tests.definition_file import IgnoreRule
 from cluster.operator_tests.record import Record
-from cluster.operator_tests.written import IgnoreRule
 
 
 @dataclass(frozen=True)

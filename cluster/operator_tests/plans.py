@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import chain, pairwise, zip_longest
 
+from cluster.operator_tests.definition_file import WAIT, Step
 from cluster.operator_tests.record import Record, Write
-from cluster.operator_tests.written import WAIT, Step
 
 TOGETHER_S = 1.0
 """Consecutive writes within this interval are assumed to belong to one reconciliation."""

@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from cluster.operator_tests import plans, verdict
+from cluster.operator_tests.definition_file import OperatorTest
 from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import Plan
 from cluster.operator_tests.trial import Impossible, Trial
 from cluster.operator_tests.verdict import PASSED, UNDECIDED, Report, Result
-from cluster.operator_tests.written import OperatorTest
 
 Tell = Callable[[str], None]
 GOOD_RUNS = 6

@@ -15,11 +15,11 @@ from cluster.machinery.codec import json_codec
 from cluster.machinery.status import ApiError
 from cluster.operator_tests import comparison, disturbances
 from cluster.operator_tests.comparison import State
+from cluster.operator_tests.definition_file import WAIT, OperatorTest, Step
+from cluster.operator_tests.environments import RunEnvironment, ground
 from cluster.operator_tests.good_runs import Outcome
-from cluster.operator_tests.grounds import RunEnvironment, ground
 from cluster.operator_tests.plans import Plan
 from cluster.operator_tests.record import Record
-from cluster.operator_tests.written import WAIT, OperatorTest, Step
 
 LOOK_S = 0.05
 START_S = 60.0

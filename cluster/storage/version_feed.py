@@ -191,7 +191,7 @@ class VersionFeed:
 
     def _expire(self, future: asyncio.Future[None]) -> None:
         if not future.done():
-            text = "the conversion webhook has not answered yet"
+            text = "the conversion webhook has not responded yet"
             future.set_exception(status.timeout(text))
 
 

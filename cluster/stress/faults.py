@@ -24,7 +24,7 @@ async def run(command: Sequence[str]) -> Row:
     try:
         result: Row = json.loads(await _printed(process))
     except ValueError:
-        reason = f"it ended without a result, with exit code {process.returncode}"
+        reason = f"it exited without a result, with exit code {process.returncode}"
         return {"verdict": UNDECIDED, "reasons": [reason]}
     return result
 

@@ -7,8 +7,8 @@ import time
 from collections.abc import Awaitable, Callable, Container, Mapping
 from typing import Any
 
+from cluster.chaos.call_recording import noted
 from cluster.chaos.history import Call
-from cluster.chaos.noting import noted
 from cluster.client import Client, ClientError
 from cluster.client.paths import path, resource_of, with_query
 from cluster.controllers import discovery

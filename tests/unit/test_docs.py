@@ -18,7 +18,7 @@ from cluster.cli.main import cli, up
 from cluster.kubelet import configuration
 from cluster.kubelet.images import settings
 from cluster.machinery import defaulting, resources, validation
-from cluster.operator_tests import written
+from cluster.operator_tests import definition_file
 from cluster.stress import profile
 
 ROOT = Path(__file__).parents[2]
@@ -72,7 +72,7 @@ def check_manifest(manifest: Any) -> None:
     elif manifest.get("kind") == "Experiment":
         experiment.read(manifest)
     elif manifest.get("kind") == "OperatorTest":
-        written.read(manifest)
+        definition_file.read(manifest)
     elif manifest.get("kind") == "StressProfile":
         profile.parse(manifest)
     elif "kind" in manifest:

@@ -38,7 +38,7 @@ def test_settings_have_their_types_and_defaults() -> None:
     ("config", "message"),
     [
         ({"name": "a", "heatup_s": 1}, "Oven has no setting heatup_s: did you mean heat_up_s?"),
-        ({"name": "a", "colour": 1}, "no setting colour: there are doors, heat_up_s, name"),
+        ({"name": "a", "colour": 1}, "no setting colour: expected one of doors, heat_up_s, name"),
         ({"doors": 1}, "Oven needs the settings name"),
         ({"name": "a", "doors": "many"}, "doors: invalid literal"),
     ],

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from actors import prometheus
 from actors.seams import Seams
 from cluster.apiserver.aggregation.autoregister import Autoregister
-from cluster.apiserver.aggregation.keeper import AvailabilityChecker
+from cluster.apiserver.aggregation.availability import AvailabilityChecker
 from cluster.apiserver.aggregation.peers import Peers
 from cluster.apiserver.aggregation.proxy import Proxy
-from cluster.apiserver.aggregation.registered import ApiServiceIndex
 from cluster.apiserver.aggregation.schemas import V3, RemoteSchemas
+from cluster.apiserver.aggregation.service_index import ApiServiceIndex
 from cluster.apiserver.aggregation.services import SERVICES, Services
 from cluster.apiserver.authn.user import User
 from cluster.apiserver.catalogue import Catalogue

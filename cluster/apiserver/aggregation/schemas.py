@@ -12,7 +12,7 @@ from typing import Any
 from actors.seams import Seams
 from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
-from cluster.apiserver.aggregation.registered import ApiServiceIndex
+from cluster.apiserver.aggregation.service_index import ApiServiceIndex
 from cluster.apiserver.aggregation.services import Unresolved
 from cluster.apiserver.proxying.answers import BackendError
 from cluster.machinery import openapi

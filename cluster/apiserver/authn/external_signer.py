@@ -90,7 +90,7 @@ class ExternalSigner:
             raise SignerError(f"the header must have an alg of {known}, and nothing else")
         await self.look_for(key_id)
         if key_id not in [key.key_id for key in self.published]:
-            raise SignerError(f"key {key_id} is not one that others are told")
+            raise SignerError(f"key {key_id} is not among the published keys")
 
     async def look_for(self, key_id: str) -> None:
         async with self._lock:

@@ -41,8 +41,8 @@ class JwtIssuer:
             if not url.startswith("https://"):
                 raise ValueError(f"oidc: the issuer must be an https URL: {url}")
         if selector := issuer.get("egressSelectorType"):
-            text = f'oidc: there is no egress "{selector}": leave egressSelectorType out'
-            raise ValueError(f"{text}, and {self.url} is asked directly")
+            text = f'oidc: egress "{selector}" is not configured: remove egressSelectorType'
+            raise ValueError(f"{text}, and {self.url} is contacted directly")
         self._audiences = _audiences(issuer)
         self._algorithms = frozenset(config.get("signingAlgorithms") or ALGORITHMS)
         if not self._algorithms <= ALGORITHMS:

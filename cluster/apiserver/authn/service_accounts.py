@@ -219,7 +219,7 @@ class ServiceAccountTokens:
             entry, found = None, await self._lookup.newest(*place)
         shown = f"{bound.resource.removeprefix('v1/')} {bound.namespace}/{bound.name}"
         if found is None or found["metadata"]["uid"] != bound.uid:
-            raise InvalidToken(f"the token is bound to {shown}, which is gone")
+            raise InvalidToken(f"the token is bound to {shown}, which was deleted")
         deleted = found["metadata"].get("deletionTimestamp")
         if deleted and meta.parse_time(deleted) + LEEWAY_S < self._clock.wall():
             raise InvalidToken(f"the token is bound to {shown}, which is being deleted")
@@ -239,7 +239,7 @@ class ServiceAccountTokens:
             raise InvalidToken("the token is for the API server only")
         secret = await self._lookup.find("v1/secrets", namespace, secret_name)
         if secret is None or secret["metadata"].get("deletionTimestamp"):
-            raise InvalidToken("the token's secret is gone")
+            raise InvalidToken("the token's secret was deleted")
         held = base64.b64decode((secret.get("data") or {}).get("token") or "")
         if secret.get("type") != LEGACY_TYPE or not hmac.compare_digest(held, token.encode()):
             raise InvalidToken("the token is not that of its secret any more")

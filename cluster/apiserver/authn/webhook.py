@@ -41,7 +41,9 @@ class WebhookTokens:
         except RemoteError as error:
             raise InvalidToken(f"webhook: {error}") from error
         if not status.get("authenticated"):
-            raise InvalidToken(str(status.get("error") or "the webhook does not know the token"))
+            raise InvalidToken(
+                str(status.get("error") or "the webhook did not authenticate the token")
+            )
         info = status.get("user") or {}
         extra = tuple((key, tuple(values)) for key, values in (info.get("extra") or {}).items())
         groups = tuple(info.get("groups") or ())

@@ -99,7 +99,9 @@ def _authorizer(entry: Object, seams: Seams, own: Own) -> Authorizer:
     found = own.get(str(entry.get("type")))
     if found is None:
         known = ", ".join(f'"{name}"' for name in sorted({*own, WEBHOOK}))
-        raise ValueError(f"authorizers: type {entry.get('type')!r} is unknown; there are {known}")
+        raise ValueError(
+            f"authorizers: type {entry.get('type')!r} is unknown; expected one of {known}"
+        )
     return found
 
 

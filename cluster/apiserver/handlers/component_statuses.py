@@ -90,7 +90,7 @@ def _problem_of(member: MemberStatus) -> str:
     if member.healthy:
         return ""
     if not member.name:
-        return f"the member at {member.address} does not answer"
+        return f"the member at {member.address} does not respond"
     return f"member {member.name} is not healthy"
 
 

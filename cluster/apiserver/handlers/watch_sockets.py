@@ -115,7 +115,7 @@ class SocketStream:
         async with alongside(self._idle.wait()) as idle:
             await asyncio.wait([*idle, self.closed], return_when=asyncio.FIRST_COMPLETED)
         if self.closed.done():
-            raise ConnectionResetError("the client went away")
+            raise ConnectionResetError("the client disconnected")
 
 
 def unframed(framed: bytes) -> Iterator[bytes]:

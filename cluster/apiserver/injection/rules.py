@@ -92,13 +92,13 @@ def read(settings: Mapping[str, Any]) -> Rule:
     except TypeError as error:
         raise ValueError(f"settings of an API fault: {error}") from None
     if rule.effect not in EFFECTS:
-        raise ValueError(f"no effect {rule.effect!r}; there are: {', '.join(EFFECTS)}")
+        raise ValueError(f"no effect {rule.effect!r}; expected one of: {', '.join(EFFECTS)}")
     for name in ("verbs", "resources"):
         if isinstance(getattr(rule.requests, name), str):
             raise ValueError(f"requests.{name} must be a list of strings")
     if unknown := sorted({*rule.requests.verbs} - VERBS):
-        raise ValueError(f"no verb {unknown[0]!r}; there are: {', '.join(sorted(VERBS))}")
+        raise ValueError(f"no verb {unknown[0]!r}; expected one of: {', '.join(sorted(VERBS))}")
     if rule.effect == ERROR and rule.code not in REASONS:
         codes = ", ".join(map(str, REASONS))
-        raise ValueError(f"code {rule.code} cannot be answered; choose one of {codes}")
+        raise ValueError(f"code {rule.code} cannot be injected; choose one of {codes}")
     return rule

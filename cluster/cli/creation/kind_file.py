@@ -191,7 +191,9 @@ def _networking(given: Object, result: Translation) -> None:
 def _kubeadm_patches(owner: Object, prefix: str, at: str, result: Translation) -> None:
     """Translate the patches of a node that only label or taint it, and reject all others."""
     if owner.get("kubeadmConfigPatchesJSON6902"):
-        result.unsupported.append((f"{prefix}kubeadmConfigPatchesJSON6902", "there is no kubeadm"))
+        result.unsupported.append(
+            (f"{prefix}kubeadmConfigPatchesJSON6902", "raykube does not use kubeadm")
+        )
     for number, text in enumerate(owner.get("kubeadmConfigPatches") or ()):
         place = f"{prefix}kubeadmConfigPatches[{number}]"
         patch = config_files.parse(str(text).encode(), place)

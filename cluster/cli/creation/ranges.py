@@ -11,7 +11,7 @@ from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
 from cluster.machinery import ip_families
 from cluster.machinery.ip_families import IPV4, IPV6
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 
 Network = IPv4Network | IPv6Network
 _PODS, _SERVICES = "--cluster-cidr", "--service-cluster-ip-range"
@@ -41,7 +41,7 @@ def _why_not(pods: str, services: str, nodes: int, *, pod_networks: bool) -> str
     if families not in ([IPV4], [IPV4, IPV6]):
         return f"{_PODS} {pods}: one range of each IP family"
     if not pod_networks:
-        return f"{_PODS}: pods have no networks of their own, but addresses of the machine"
+        return f"{_PODS}: pods have no network namespaces here, and use the host's addresses"
     try:
         for text in ip_families.each(pods):
             _check_pods(ip_network(text), nodes)
@@ -86,10 +86,10 @@ def check_room(cluster: ClusterSpec) -> None:
 
 def check_free(cluster: ClusterSpec) -> None:
     """Raise CommandError if the cluster's ranges overlap a route of this host."""
-    there = [str(route.to) for route in machine_routes.table() if route.to.prefixlen]
-    there += [str(route.to) for route in machine_routes.table_ipv6() if route.to.prefixlen]
+    there = [str(route.to) for route in host_routes.table() if route.to.prefixlen]
+    there += [str(route.to) for route in host_routes.table_ipv6() if route.to.prefixlen]
     for own in ip_families.each(f"{cluster.cluster_cidr},{cluster.service_cluster_ip_range}"):
         for other in there:
             if _overlap([own, other]):
-                text = f"{own}: this machine has a route to {other} already"
+                text = f"{own}: this host has a route to {other} already"
                 raise CommandError(text, hint="choose other ranges", code=USAGE)

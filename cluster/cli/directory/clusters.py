@@ -18,7 +18,7 @@ from cluster.cli.creation import ranges
 from cluster.cli.directory import spec_file
 from cluster.cli.errors import EXISTS, NO_CLUSTER, USAGE, CommandError
 from cluster.compose import API_PORT, HOME, ClusterSpec, api_address, copies, ray_address
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 
 _LEFT_S = 5.0
 """How long the processes of a stopped cluster may take to exit."""
@@ -104,8 +104,8 @@ def load(name: str) -> ClusterSpec:
         return spec_file.read(folder(name))
     except FileNotFoundError:
         known = ", ".join(names())
-        none = "`raykube up` makes one; `--ray-address auto` looks in the Ray cluster here"
-        hint = f"there are: {known}" if known else none
+        none = "`raykube up` creates one; `--ray-address auto` searches the local Ray cluster"
+        hint = f"existing clusters: {known}" if known else none
         raise CommandError(
             f"no cluster named {name} in {home()}", hint=hint, code=NO_CLUSTER
         ) from None
@@ -152,7 +152,7 @@ def free_addresses(*, below_10: bool) -> tuple[int, int]:
 
 def _free_network(*, below_10: bool) -> int:
     taken = {load_copy(name).network for name in (*names(), *replicated_names())}
-    routed = [route.to for route in machine_routes.table() if route.to.prefixlen]
+    routed = [route.to for route in host_routes.table() if route.to.prefixlen]
     for network in NETWORKS:
         own = ipaddress.ip_network(f"10.{network}.0.0/15")
         if below_10 and any(own.overlaps(other) for other in routed):
@@ -162,7 +162,7 @@ def _free_network(*, below_10: bool) -> int:
                 return network
             _reservations.pop().close()
     hint = FREE_A_NETWORK + ", or use `--pod-network host`" * below_10
-    raise CommandError("no free network for one more cluster on this machine", hint=hint)
+    raise CommandError("this host has no free address range for another cluster", hint=hint)
 
 
 def reserve(cluster: ClusterSpec) -> None:

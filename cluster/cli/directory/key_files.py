@@ -62,7 +62,7 @@ def read(cluster: compose.ClusterSpec, machines: Iterable[Machine]) -> compose.K
         return parse(cluster.name, found)
     except KeyError as error:
         raise CommandError(
-            f"{error.args[0]} of cluster {cluster.name} is on none of its machines: "
+            f"{error.args[0]} of cluster {cluster.name} is on none of its hosts: "
             "data that was signed or encrypted with this key is unusable without it",
             hint=f"put it back into {cluster.path('pki')}, or start from a backup: "
             "`raykube up --restore FILE` under another --name",

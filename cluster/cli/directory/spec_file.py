@@ -44,5 +44,5 @@ def read(folder: Path) -> ClusterSpec:
         raise CommandError(
             f"{folder} was written by raykube {writer} and cannot be read by this one, "
             f"raykube {VERSION} (format {FORMAT}): {error}",
-            hint=f"install raykube {writer} or newer; nothing in the folder was changed",
+            hint=f"install raykube {writer} or newer; the directory was not changed",
         ) from None

@@ -199,7 +199,7 @@ def _turn(cluster: ClusterSpec) -> Iterator[None]:
         with runs.turn(cluster.folder):
             yield
     except runs.Busy as error:
-        raise CommandError(str(error), hint="`raykube chaos stop` ends it") from None
+        raise CommandError(str(error), hint="`raykube chaos stop` stops it") from None
 
 
 def stop(name: str) -> None:
@@ -264,9 +264,9 @@ def _result(name: str, run: str) -> Row:
     try:
         result: Row = json.loads(config_files.text(path.read_bytes(), run))
         if not result.keys() >= {"started", "verdict", "figures"}:
-            raise ValueError("it has no verdict and figures")
+            raise ValueError("it has no verdict and measurements")
     except (OSError, ValueError, AttributeError) as error:
-        hint = "`raykube chaos report` lists the runs; files are made by `-o json`"
+        hint = "`raykube chaos report` lists the runs; `-o json` writes a result file"
         raise CommandError(f"no result {run!r}: {error}", hint=hint, code=USAGE) from None
     return result
 

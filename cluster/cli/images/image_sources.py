@@ -97,6 +97,8 @@ def _ctr(*arguments: str, output: IO[bytes] | None = None) -> str:
 def _missing(where: str, name: str, here: Iterable[str]) -> CommandError:
     found = difflib.get_close_matches(name, sorted(set(here)), 5, 0.4)
     hint = (
-        f"there are: {', '.join(found)}" if found else f"{where} has no image with a similar name"
+        f"available images: {', '.join(found)}"
+        if found
+        else f"{where} has no image with a similar name"
     )
     return CommandError(f"{where} has no image {name}", hint=hint)

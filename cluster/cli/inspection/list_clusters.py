@@ -22,7 +22,7 @@ def run(output: str) -> None:
     elif rows:
         click.echo(lines([COLUMNS, *rows]))
     else:
-        click.echo(f"no cluster in {clusters.home()}: `raykube up` makes one", err=True)
+        click.echo(f"no cluster in {clusters.home()}: `raykube up` creates one", err=True)
 
 
 def _row(name: str) -> tuple[str, ...]:

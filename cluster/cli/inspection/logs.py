@@ -38,7 +38,7 @@ def read(cluster: ClusterSpec, component: str, follow: bool, tail: int | None) -
         else:
             yield from lines(path, follow, tail)
     except FileNotFoundError:
-        hint = f"there are: {', '.join(_known(cluster))}"
+        hint = f"available logs: {', '.join(_known(cluster))}"
         raise CommandError(f"no log of {component!r}", hint=hint) from None
 
 

@@ -26,7 +26,7 @@ def run(name: str, wait: float, quiet: bool) -> None:
     cluster, progress, deadline = clusters.load(name), Progress(quiet=quiet), Deadline(wait)
     if state.of(cluster) is not state.State.RUNNING:
         hint = "`raykube start` starts it with the code that is installed now"
-        raise CommandError(f"cluster {name} does not run", hint=hint, code=STOPPED)
+        raise CommandError(f"cluster {name} is not running", hint=hint, code=STOPPED)
     check_installation(cluster)
     with progress.step("Replacing the supervisor"), connected(cluster) as hosts:
         replace_supervisor(cluster, hosts, deadline)

@@ -13,7 +13,7 @@ from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.lifecycle import host_cleanup
 from cluster.compose import HOME, ClusterSpec, layout, usual_ports
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 
 
 def new(cluster: ClusterSpec, used: Sequence[Machine], own: Machine) -> ClusterSpec:
@@ -42,7 +42,7 @@ def free_network(own: int, taken: set[int]) -> int:
         if network not in taken:
             return network
     hint = clusters.FREE_A_NETWORK
-    raise CommandError("no free network for one more cluster on these machines", hint=hint)
+    raise CommandError("these hosts have no free address range for another cluster", hint=hint)
 
 
 def networks(folder: str, below_10: bool) -> list[int]:
@@ -53,7 +53,7 @@ def networks(folder: str, below_10: bool) -> list[int]:
     siblings = [each for each in Path(folder).parent.glob("*") if each != Path(folder)]
     notes = [each / name for each in siblings for name in ("cluster.json", HOME)]
     noted = [json.loads(note.read_text())["network"] for note in notes if note.exists()]
-    return noted + _routed(route.to for route in machine_routes.table()) * below_10
+    return noted + _routed(route.to for route in host_routes.table()) * below_10
 
 
 def _routed(ranges: Iterable[ipaddress.IPv4Network]) -> list[int]:

@@ -10,13 +10,13 @@ import click
 
 from cluster.cli.errors import FAILED, USAGE, CommandError
 from cluster.machinery import config_files
+from cluster.operator_tests import definition_file
 from cluster.operator_tests import plans as planning
-from cluster.operator_tests import written
+from cluster.operator_tests.definition_file import OperatorTest
 from cluster.operator_tests.plans import Plan
 from cluster.operator_tests.search import Search
 from cluster.operator_tests.trial import Impossible, Trial
 from cluster.operator_tests.verdict import PASSED, Report, Result
-from cluster.operator_tests.written import OperatorTest
 
 SHOWN = 8
 """Number of differences printed per plan. `-o json` includes all of them."""
@@ -45,7 +45,7 @@ def run(
 
 def _read(path: Path) -> OperatorTest:
     try:
-        return config_files.read(path.read_bytes(), str(path), written.read)
+        return config_files.read(path.read_bytes(), str(path), definition_file.read)
     except ValueError as error:
         hint = "docs/test-your-program.md has an example"
         raise CommandError(str(error), hint=hint, code=USAGE) from None

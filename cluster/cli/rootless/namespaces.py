@@ -60,7 +60,7 @@ def make() -> Namespaces:
         made, said = _make([*MAKE, *more])
         if made is not None:
             return made
-    raise NoNamespaces(f"this machine gives ordinary users no namespaces: {said} ({HINT})")
+    raise NoNamespaces(f"failed to create user namespaces as a non-root user: {said} ({HINT})")
 
 
 def _make(command: Sequence[str]) -> tuple[Namespaces | None, str]:

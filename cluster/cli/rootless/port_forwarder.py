@@ -158,7 +158,7 @@ if __name__ == "__main__":
     try:
         asyncio.run(run(cluster))
     except Exception:
-        log.exception("this machine does not reach the cluster any more: run `raykube start`")
+        log.exception("the cluster is no longer reachable from this host: run `raykube start`")
     for other in others:
         if other.is_alive():
             os.kill(other.pid, signal.SIGTERM)

@@ -54,7 +54,7 @@ def begin(name: str, addresses: tuple[int, int], made: Namespaces) -> int:
         _start_forwarder(clusters.folder(name), [way.pid for way in ways])
         if not any(detection.recorded(str(node)) for node in clusters.folder(name).glob("nodes/*")):
             missing.append(
-                "pods have no limits: `systemd-run --user --scope raykube up` gives some"
+                "resource limits need a cgroup: use `systemd-run --user --scope raykube up`"
             )
         for text in filter(None, missing):
             print(f"  {text}", file=sys.stderr)

@@ -9,8 +9,8 @@ from cluster.controllers.networking.rejections import NodeRejections
 from cluster.ingress import registration
 from cluster.ingress.gateway import statuses
 from cluster.ingress.gateway.attachment import attach
-from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES, GatewayWatches
-from cluster.ingress.gateway.world import Snapshot, is_ours
+from cluster.ingress.gateway.snapshot import Snapshot, is_ours
+from cluster.ingress.gateway.watches import CLASSES, GATEWAYS, ROUTES, GatewayWatches
 from cluster.ingress.registration import NAMESPACE, SLICES
 from cluster.machinery import rejection_reports
 from cluster.machinery.meta import Object

@@ -12,7 +12,7 @@ from cluster.controllers.framework import Context, Controller, Result, Watch
 from cluster.controllers.removal import remove
 from cluster.ingress import ingresses, registration
 from cluster.ingress.gateway.attachment import attach
-from cluster.ingress.gateway.following import GatewayWatches
+from cluster.ingress.gateway.watches import GatewayWatches
 from cluster.ingress.registration import ALL, NAMESPACE, SLICES
 from cluster.ingress.sources import CLASSES, INGRESSES
 from cluster.machinery import meta

@@ -76,7 +76,7 @@ class CsiAttacher(Controller):
         node_id = self._node_id(attachment)
         if volume is None or node_id is None:
             what = f"persistentvolume {name}" if volume is None else "the driver on the node"
-            await self._say(attachment, "attachError", f"{what} is not there")
+            await self._say(attachment, "attachError", f"{what} does not exist")
             return Result(_WAIT_S)
         if not await driver.controller_can(rpcs.PUBLISH_UNPUBLISH_VOLUME):
             await self._attached(attachment, {})

@@ -195,7 +195,7 @@ async def content_source(client: Client, claim: Object) -> Any:
     if source["kind"] == "VolumeSnapshot" and source.get("apiGroup") == _SNAPSHOT_GROUP:
         found.snapshot.snapshot_id = await _snapshot_handle(client, namespace, name)
         return found
-    raise ProvisioningError(f"a volume cannot be made from a {source['kind']}", after_s=300.0)
+    raise ProvisioningError(f"a volume cannot be created from a {source['kind']}", after_s=300.0)
 
 
 async def _snapshot_handle(client: Client, namespace: str, name: str) -> str:

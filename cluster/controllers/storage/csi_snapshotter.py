@@ -115,7 +115,7 @@ class CsiSnapshotter(Controller):
         content = self.informers.of(CONTENTS).get(name)
         if content is None:
             if given:
-                raise Problem(f"VolumeSnapshotContent {given} is not there")
+                raise Problem(f"VolumeSnapshotContent {given} does not exist")
             await self._make_content(name, snapshot)
             return
         reference = content["spec"]["volumeSnapshotRef"]
@@ -197,7 +197,9 @@ class CsiSnapshotter(Controller):
         if name:
             found = await self.client.find(CLASSES, name)
             if found is None or found["driver"] != driver:
-                raise Problem(f"VolumeSnapshotClass {name} is not there, or of another driver")
+                raise Problem(
+                    f"VolumeSnapshotClass {name} does not exist, or belongs to another driver"
+                )
             return found
         listed = (await self.client.list(CLASSES))["items"]
         chosen: list[Object] = [

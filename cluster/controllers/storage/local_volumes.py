@@ -105,7 +105,9 @@ class LocalVolumeProvisioner(Provisioner):
         if name:
             node = nodes.get(name)
             if node is None or not _allowed(node, storage_class):
-                raise ProvisioningError(f"no volume can be made on node {name}", reschedule=True)
+                raise ProvisioningError(
+                    f"failed to create a volume on node {name}", reschedule=True
+                )
             return node
         found = [n for n in nodes.list() if _takes_pods(n) and _allowed(n, storage_class)]
         if not found:

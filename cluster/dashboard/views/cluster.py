@@ -251,7 +251,7 @@ def _member(page: Page, name: str, member: Member) -> list[Content]:
     elif status.leader == name:
         role = badge("deposed leader", "warn")
     else:
-        role = badge("follower", "note") if status.leader else badge("knows no leader", "warn")
+        role = badge("follower", "note") if status.leader else badge("has no leader", "warn")
     used: Content = size(status.db_size_bytes)
     if quota := reported.get("quota_bytes"):
         used = meter(status.db_size_bytes, quota, f"{used} of {size(quota)}")

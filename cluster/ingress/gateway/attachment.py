@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cluster.ingress.gateway import http_routes
+from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.http_routes import Rules
 from cluster.ingress.gateway.listeners import Listener, listeners
-from cluster.ingress.gateway.said import Condition
-from cluster.ingress.gateway.world import GROUP, Snapshot
+from cluster.ingress.gateway.snapshot import GROUP, Snapshot
 from cluster.ingress.routes import CHOICES_MAX, Certificate, Entry, Route
 from cluster.machinery import meta
 from cluster.machinery.meta import Object

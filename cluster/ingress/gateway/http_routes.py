@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from cluster.ingress import checks
+from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.filters import Unsupported, actions
 from cluster.ingress.gateway.listeners import Listener
-from cluster.ingress.gateway.said import Condition
-from cluster.ingress.gateway.world import ReferencedObject, Snapshot
+from cluster.ingress.gateway.snapshot import ReferencedObject, Snapshot
 from cluster.ingress.quoting import UnusableText
 from cluster.ingress.references import Missing, service_port
 from cluster.ingress.routes import Action, Backend, Match, Owner, Redirect, Reply, Route

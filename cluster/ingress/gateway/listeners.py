@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cluster.ingress.gateway.said import Condition, holds
-from cluster.ingress.gateway.world import GROUP, ReferencedObject, Snapshot
+from cluster.ingress.gateway.conditions import Condition, holds
+from cluster.ingress.gateway.snapshot import GROUP, ReferencedObject, Snapshot
 from cluster.ingress.references import Missing, key_pair
 from cluster.ingress.registration import front_of
 from cluster.ingress.routes import Certificate, Entry, Owner

@@ -6,9 +6,9 @@ import copy
 from collections.abc import Iterable, Sequence
 
 from cluster.ingress.gateway.attachment import AttachmentResult
+from cluster.ingress.gateway.conditions import Condition, holds
 from cluster.ingress.gateway.listeners import Listener
-from cluster.ingress.gateway.said import Condition, holds
-from cluster.ingress.gateway.world import CONTROLLER
+from cluster.ingress.gateway.snapshot import CONTROLLER
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 from cluster.machinery.rejection_reports import Report

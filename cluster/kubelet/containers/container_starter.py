@@ -84,7 +84,7 @@ class ContainerStarter:
         except DevicesNotReady as error:
             raise RuntimeFailure("CreateContainerError", str(error)) from error
         if left_out:
-            text = f"the container has to do without these parts of CDI: {', '.join(left_out)}"
+            text = f"these CDI fields are not supported and are ignored: {', '.join(left_out)}"
             self._tell("Warning", "DevicesIncomplete", text, spec.name)
         return spec
 

@@ -26,7 +26,7 @@ class CpuSettings:
         if self.policy not in POLICIES:
             raise ValueError(f"cpuManagerPolicy is one of {', '.join(POLICIES)}")
         if unknown := self.options.keys() - {WHOLE_CORES, STRICT}:
-            text = f"{min(unknown)} is not supported here; there are {WHOLE_CORES} and {STRICT}"
+            text = f"{min(unknown)} is not supported here; expected {WHOLE_CORES} or {STRICT}"
             raise ValueError(f"cpuManagerPolicyOptions: {text}")
         parse(self.reserved)
 

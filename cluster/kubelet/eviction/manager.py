@@ -12,7 +12,7 @@ from typing import Protocol
 from actors import prometheus
 from actors.seams import Seams
 from actors.tasks import Tasks
-from cluster.kubelet.eviction import local_storage, measured, ranking
+from cluster.kubelet.eviction import local_storage, measurements, ranking
 from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.pressure import Pressure
 from cluster.kubelet.eviction.ranking import Candidate
@@ -155,15 +155,19 @@ class EvictionManager:
         for runner in self._runners():
             if runner.is_ending or runner.is_over:
                 continue
-            volumes = await asyncio.to_thread(measured.volumes, self._data_dir, runner.pod)
-            layers = await asyncio.to_thread(measured.layers, self._data_dir, runner.pod)
-            signal, text = local_storage.violation(runner.pod, measured.disk_usage(volumes, layers))
+            volumes = await asyncio.to_thread(measurements.volumes, self._data_dir, runner.pod)
+            layers = await asyncio.to_thread(measurements.layers, self._data_dir, runner.pod)
+            signal, text = local_storage.violation(
+                runner.pod, measurements.disk_usage(volumes, layers)
+            )
             if text and not ranking.is_critical(runner.pod):
                 runner.end(REASON, text, self._settings.grace_max_s)
                 self._counts[signal] += 1
                 continue
             total = sum(volumes.values(), start=DiskFootprint())
-            found.append(measured.candidate(runner.pod, self._usages(runner, usage), total, layers))
+            found.append(
+                measurements.candidate(runner.pod, self._usages(runner, usage), total, layers)
+            )
         return found
 
     def _usages(self, runner: Endable, usage: Mapping[str, Usage]) -> dict[str, Usage]:

@@ -100,7 +100,7 @@ def parse(config: Mapping[str, Any]) -> tuple[Threshold, ...]:
 def _check(threshold: Threshold) -> None:
     if threshold.signal not in CONDITIONS:
         known = ", ".join(sorted(CONDITIONS))
-        raise ValueError(f"unknown eviction signal {threshold.signal!r}; there are {known}")
+        raise ValueError(f"unknown eviction signal {threshold.signal!r}; expected one of {known}")
     try:
         _amount(threshold.text, 100)
         _amount(threshold.reclaim, 100)

@@ -143,7 +143,9 @@ def unpack(
     except _MALFORMED as error:
         raise BadImage(f"a layer is malformed: {error}") from None
     if diff_id and found != diff_id:
-        raise BadImage(f"a layer is not what the config says: {found} instead of {diff_id}")
+        raise BadImage(
+            f"a layer's digest differs from the image config: {found} instead of {diff_id}"
+        )
 
 
 @dataclass(frozen=True)

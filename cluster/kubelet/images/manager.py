@@ -28,9 +28,9 @@ _ON_ITS_WAY = ("ContainerCreating", "", 60.0)
 Tell = Callable[[str, str, str], None]
 """Records a pod event: (type, reason, message)."""
 _REMEDY = "Load the image with `raykube image load`, or name a mirror in `raykube up --registries`"
-_OR_COMMAND = "or give the container a `command`, which then runs on this machine's own files"
+_OR_COMMAND = "or give the container a `command`, which then runs on the host's file system"
 _ON_HOST = (
-    'Instead of image "{}" the container has this machine\'s own files '
+    'Instead of image "{}" the container uses the host\'s file system '
     "(`raykube up --host-files never` forbids it)"
 )
 _PRESENT = 'Container image "{}" already present on machine and can be accessed by the pod'

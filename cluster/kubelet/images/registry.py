@@ -75,7 +75,7 @@ class RepositoryClient:
             kind = response.headers.get("content-type", "").partition(";")[0].strip()
         digest = documents.digest_of(data)
         if is_digest(wanted) and digest != wanted:
-            raise RegistryError(f"the manifest {wanted} came with digest {digest}")
+            raise RegistryError(f"the manifest {wanted} was received with digest {digest}")
         return Descriptor(digest, len(data), kind), data
 
     async def fetch(self, blob: Descriptor, store: ImageStore) -> None:
@@ -176,7 +176,7 @@ class RepositoryClient:
         parts = urlsplit(url)
         tls = parts.scheme == "https"
         if self._at.tls and not tls and self._credentials is not None:
-            raise ValueError("the registry wants the password sent in plain text")
+            raise ValueError("the registry requires sending the password in plain text")
         port = parts.port or (443 if tls else 80)
         at = replace(self._at, host=parts.hostname or "", port=port, tls=tls, path="")
         headers = {"accept": "application/json"}

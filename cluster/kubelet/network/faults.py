@@ -26,7 +26,7 @@ from cluster.kubelet.network.packet_rules import PacketRule, PodLinksSettings
 from cluster.kubelet.network.pod_networks import gateways
 from cluster.kubelet.network.shaper import DUPLICATED, MARK_MASK, TO_DUPLICATE, Shaper
 from cluster.machinery import ip_families
-from cluster.netfilter import command, families, iptables, machine_routes, packet_queue
+from cluster.netfilter import command, families, host_routes, iptables, packet_queue
 from cluster.netfilter.families import Family
 from cluster.netfilter.iptables import Hook
 from cluster.netfilter.objects import Objects
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 NEEDS_QUEUE = "network faults of pods need iptables and a kernel with its NFQUEUE target"
 NEEDS_DUP = "packet duplication needs nftables and a kernel with its dup statement"
-_NO_LINKS = (machine_routes.REJECTED, "lo")
+_NO_LINKS = (host_routes.REJECTED, "lo")
 """The kernel shows these in place of a link for the routes to unused pod addresses."""
 
 
@@ -112,8 +112,8 @@ def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:
     A pod that was deleted since it was selected is left out.
     """
     ranges = [ip_network(each) for each in ip_families.each(node.pod_cidr)]
-    routes: list[machine_routes.HostRoute[Any]] = [*machine_routes.table()]
-    routes += machine_routes.table_ipv6()
+    routes: list[host_routes.HostRoute[Any]] = [*host_routes.table()]
+    routes += host_routes.table_ipv6()
     routes.sort(key=lambda route: (-route.to.prefixlen, route.link in _NO_LINKS))
     links = {}
     for pod in pods:

@@ -26,13 +26,13 @@ from cluster.netfilter import (
     command,
     families,
     held_addresses,
-    machine_routes,
+    host_routes,
     neighbours,
     virtual_servers,
 )
 from cluster.netfilter.command import run
 from cluster.netfilter.families import V6
-from cluster.netfilter.machine_routes import REJECTED
+from cluster.netfilter.host_routes import REJECTED
 from cluster.netfilter.rtnetlink import LOOPBACK, Netlink, Route
 
 log = logging.getLogger(__name__)
@@ -105,7 +105,7 @@ class NodeNetwork:
 
 def mtu() -> int:
     """Return the pod MTU: the default route's MTU minus the overlay's overhead."""
-    links = [route.link for route in machine_routes.table() if not route.to.prefixlen]
+    links = [route.link for route in host_routes.table() if not route.to.prefixlen]
     if not links:
         return MTU - overlay.OVERHEAD_BYTES
     with open(f"/sys/class/net/{links[0]}/mtu", encoding="utf-8") as file:
@@ -134,7 +134,7 @@ def _forward_ipv6() -> None:
     """Enable IPv6 forwarding, and keep accepting router advertisements, which it would stop."""
     if _read(_FORWARDING_IPV6) == "1":
         return
-    ways_out = {route.link for route in machine_routes.table_ipv6() if route.is_advertised}
+    ways_out = {route.link for route in host_routes.table_ipv6() if route.is_advertised}
     for link in ways_out:
         if _read(accepting := _LISTENING.format(link)) == "1":
             _write(accepting, "2")
@@ -212,7 +212,7 @@ def _clean_up(function: str, tables: Sequence[str]) -> None:
 def _has_other_nodes(gone: NodeNetwork) -> bool:
     """Whether the host has another node of this cluster, judging by its unreachable route."""
     inside = ip_families.among(gone.cluster_cidr, IPV4)
-    refused = [route.to for route in machine_routes.table() if route.link == REJECTED]
+    refused = [route.to for route in host_routes.table() if route.link == REJECTED]
     return any(to.overlaps(ipaddress.IPv4Network(own)) for to in refused for own in inside)
 
 

@@ -41,7 +41,7 @@ def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | 
     """
     kind, network = config["runtime"], config["pod_network"]
     if kind not in KINDS:
-        raise ValueError(f"unknown runtime {kind!r}: there are {', '.join(KINDS)}")
+        raise ValueError(f"unknown runtime {kind!r}: expected one of {', '.join(KINDS)}")
     if network not in NETWORKS[kind]:
         there = ", ".join(NETWORKS[kind])
         raise ValueError(f"unknown pod network {network!r}: the runtime {kind} has {there}")

@@ -55,7 +55,7 @@ def _on_host(spec: ContainerSpec) -> dict[str, Any]:
     if not spec.command:
         raise RuntimeFailure(
             "CreateContainerError",
-            "the image is not here (the container is to run on the machine's own files), so its "
+            "the image is missing (the container would run on the host's file system), so its "
             "entry point is unknown: load it with `raykube image load`, or give the container a "
             "`command`",
         )

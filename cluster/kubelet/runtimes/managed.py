@@ -55,7 +55,7 @@ class ManagedRuntime:
             finished_at_s=self._seams.clock.wall(),
             exit_code=137,
             reason="ContainerStatusUnknown",
-            message="the container runtime does not know the container any more",
+            message="the container no longer exists in the container runtime",
         )
 
     async def _image(self, reference: str) -> Image:

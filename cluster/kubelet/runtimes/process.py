@@ -328,7 +328,9 @@ class ProcessRuntime:
             raise RuntimeFailure("CreateContainerError", str(error)) from None
         if found is None and self._images.host_files == "never":
             text = f"image {spec.image} cannot be used here, and `raykube up --host-files never`"
-            raise RuntimeFailure("CreateContainerError", f"{text} forbids the machine's own files")
+            raise RuntimeFailure(
+                "CreateContainerError", f"{text} forbids using the host's file system"
+            )
         return found
 
     def _isolation_for(self, spec: ContainerSpec) -> str:

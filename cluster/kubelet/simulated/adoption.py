@@ -9,7 +9,7 @@ from actors.backoff import exponential_s
 from cluster.kubelet.containers.backoff import Backoff, Limits
 from cluster.kubelet.pods import pod_worker
 from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.simulated.life import RUNTIME, PodLifecycle
+from cluster.kubelet.simulated.lifecycle import RUNTIME, PodLifecycle
 from cluster.machinery import meta
 from cluster.machinery.meta import Object
 

@@ -11,7 +11,7 @@ from actors.seams import Clock
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.runtimes.base import Container, ExecResult, RuntimeFailure
 from cluster.kubelet.runtimes.interactive import Input, Output, StreamOptions
-from cluster.kubelet.simulated import printed
+from cluster.kubelet.simulated import log_entries
 from cluster.kubelet.simulated.behaviour import Behaviour, CommandResult
 from cluster.kubelet.simulated.pods import Pods
 
@@ -95,7 +95,7 @@ class SimulatedCommands:
 
         lines = self._pods.behaviour(container_id).logs
         options = LogOptions(follow=True, tail_lines=0)
-        stdout = _Source(printed.stream(lines, latest, options, self._clock))
+        stdout = _Source(log_entries.stream(lines, latest, options, self._clock))
         return SimulatedCommand(0, stdout)
 
     async def exec(

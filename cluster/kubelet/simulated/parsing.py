@@ -221,7 +221,7 @@ def _course(value: Any, every_s: float, key: str) -> Course:
     if not points or len({at_s for at_s, _ in points}) < len(points):
         raise BehaviourError(f"{key}: no amount, or two for the same time")
     if every_s and points[-1][0] > every_s:
-        raise BehaviourError(f"{key}: goes on after it has begun again (usage.every)")
+        raise BehaviourError(f"{key}: is longer than its period (usage.every)")
     return Course(tuple(points), every_s)
 
 
@@ -271,7 +271,7 @@ def _whole(value: Any, key: str) -> int:
 def _known(values: Mapping[str, Any], keys: frozenset[str] | set[str]) -> None:
     if unknown := sorted(map(str, values.keys() - keys)):
         known = ", ".join(sorted(keys))
-        raise BehaviourError(f"unknown key {unknown[0]!r}; there are: {known}")
+        raise BehaviourError(f"unknown key {unknown[0]!r}; expected one of: {known}")
 
 
 def _mapping(text: str, keys: frozenset[str]) -> Object:

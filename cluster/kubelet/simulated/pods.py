@@ -17,7 +17,7 @@ from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.simulated import adoption
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.behaviour import Behaviour, Rule, StartError
-from cluster.kubelet.simulated.life import PodLifecycle, advance
+from cluster.kubelet.simulated.lifecycle import PodLifecycle, advance
 from cluster.kubelet.simulated.metering import ContainerMeasurement, Meter, NodeUsed, measure
 from cluster.kubelet.simulated.parsing import BehaviourError, of_pod
 from cluster.kubelet.simulated.understood import Node, understood

@@ -10,7 +10,7 @@ from actors.seams import Seams
 from cluster.kubelet.containers import logs
 from cluster.kubelet.runtimes.base import Container
 from cluster.kubelet.serving.server import KubeletServer, May
-from cluster.kubelet.simulated import metering, printed
+from cluster.kubelet.simulated import log_entries, metering
 from cluster.kubelet.simulated.commands import SimulatedCommands
 from cluster.kubelet.simulated.nodes import USAGE_OF_ALL, USAGE_OF_ONE
 from cluster.kubelet.simulated.pods import Pods
@@ -50,4 +50,4 @@ class SimulatedServer(KubeletServer):
         self, latest: Callable[[], Container], options: logs.LogOptions
     ) -> AsyncIterator[bytes]:
         lines = self._behaviour(latest().container_id).logs
-        return printed.stream(lines, latest, options, self._clock)
+        return log_entries.stream(lines, latest, options, self._clock)

@@ -13,7 +13,15 @@ from cluster.client import Client
 from cluster.kubelet.containers.environment import ConfigError, expand
 from cluster.kubelet.runtimes.base import Mount
 from cluster.kubelet.stats.snapshot import VolumeUsage
-from cluster.kubelet.volumes import claims, growth, mounting, ownership, payload, sub_paths, written
+from cluster.kubelet.volumes import (
+    claims,
+    growth,
+    mounting,
+    ownership,
+    payload,
+    projected_files,
+    sub_paths,
+)
 from cluster.kubelet.volumes.placements import Placements
 from cluster.kubelet.volumes.plugin import (
     MountedVolume,
@@ -74,7 +82,7 @@ class VolumeManager:
     async def _set_up(self, pod: Object, volume: Object, objects: payload.Objects) -> None:
         if payload.kind_of(volume) in payload.WRITTEN:
             folder = self._folder(pod, volume)
-            written.bring_up_to_date(pod, volume, folder, objects, self._allocatable)
+            projected_files.bring_up_to_date(pod, volume, folder, objects, self._allocatable)
             return
         key = pod["metadata"]["uid"], volume["name"]
         if key not in self._verified:
@@ -257,7 +265,7 @@ class VolumeManager:
                 self._locks.pop(placed.storage, None)
         await self._report(self.in_use())
         volumes = os.path.join(self._data_dir, "pods", uid, "volumes")
-        await asyncio.to_thread(written.unmount_all, volumes)
+        await asyncio.to_thread(projected_files.unmount_all, volumes)
         if left := mounting.below(volumes):
             raise OSError(f"{left[0]} is still mounted: its files are not removed")
 

@@ -91,5 +91,5 @@ def cleanup(mode: str) -> str:
 
 def _module(mode: str) -> ModuleType:
     if mode not in names():
-        raise ValueError(f"unknown proxy mode {mode!r}: there are {', '.join(names())}")
+        raise ValueError(f"unknown proxy mode {mode!r}: expected one of {', '.join(names())}")
     return import_module(f"{__name__}.{mode}")

@@ -52,7 +52,7 @@ class Plugin:
         """Return the ID of the current key."""
         answer = await self._call("Status", kms_pb2.StatusRequest(), kms_pb2.StatusResponse)
         if answer.version not in ("v2", "v2beta1"):
-            raise KmsError(f"the plugin speaks version {answer.version!r}, not v2")
+            raise KmsError(f"the plugin uses API version {answer.version!r}, not v2")
         if answer.healthz != "ok":
             raise KmsError(f"the plugin is not well: {answer.healthz}")
         return _checked_id(answer.key_id)
@@ -99,7 +99,7 @@ class Kms:
         self._known: OrderedDict[Source, Seed] = OrderedDict()
         self._tasks = Tasks(seams.clock)
         self._fetching: dict[Source, asyncio.Task[None]] = {}
-        self.problem = "not asked yet"
+        self.problem = "not checked yet"
 
     async def start(self) -> None:
         """Get the current key, and keep probing the plugin in the background."""
@@ -132,7 +132,7 @@ class Kms:
         secret = self._random(envelope.SEED_BYTES)
         source = await self._plugin.encrypt(secret)
         if source.key_id != key_id:
-            raise KmsError(f"status tells key id {key_id!r}, encryption {source.key_id!r}")
+            raise KmsError(f"the status reports key id {key_id!r}, encryption {source.key_id!r}")
         self._writing = Seed(source, secret)
         self._remember(self._writing)
         log.info("%s writes with key id %s", self.prefix.decode(), key_id)
@@ -142,7 +142,7 @@ class Kms:
     def seal(self, key: bytes, plain: bytes) -> bytes:
         """Encrypt a value. Raises Unavailable if the plugin has not responded for too long."""
         if self._writing is None or self._clock.now() > self._good_until_s:
-            raise Unavailable(f"the KMS plugin does not answer: {self.problem}")
+            raise Unavailable(f"the KMS plugin does not respond: {self.problem}")
         return self.prefix + envelope.seal(self._writing, key, plain, self._random)
 
     def open(self, key: bytes, sealed: bytes) -> bytes:

@@ -403,7 +403,7 @@ def test_files_are_read_anew_and_bad_ones_are_not_used(configured: Any, outside:
 @pytest.mark.parametrize(
     ("change", "problem"),
     [
-        ({"egressSelectorType": "cluster"}, 'there is no egress "cluster"'),
+        ({"egressSelectorType": "cluster"}, 'egress "cluster" is not configured'),
         ({"url": "https://kubernetes.default.svc"}, "is this server's own issuer"),
         ({"audience": ["a"]}, r'unknown field "jwt\[0\].issuer.audience": did you mean audiences'),
     ],

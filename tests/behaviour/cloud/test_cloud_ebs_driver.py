@@ -54,7 +54,7 @@ def test_a_repeated_request_finds_the_volume_that_it_made(driver, site):
         assert (volume["VolumeType"], volume["Iops"]) == ("gp3", 4000)
         with pytest.raises(CsiError, match="ALREADY_EXISTS"):
             await call(create(size_gib=2))
-        with pytest.raises(CsiError, match="unknown parameter colour: there are type, iops"):
+        with pytest.raises(CsiError, match="unknown parameter colour: expected one of type, iops"):
             await call(create("other", colour="red"))
         for _ in range(2):
             await call(pb.DeleteVolumeRequest(volume_id=first.volume_id))

@@ -150,7 +150,7 @@ def test_status_kubeconfig_and_logs_answer_without_ray(cluster):
     assert "starts as process" in cluster.raykube("logs", "store-0").stdout
     unknown = cluster.raykube("logs", "nothing", check=False)
     assert unknown.returncode == 1
-    assert "there are: api-server-0" in unknown.stderr
+    assert "available logs: api-server-0" in unknown.stderr
 
 
 @pytest.mark.skipif(not shutil.which("etcdctl"), reason="needs etcdctl (Debian's etcd-client)")

@@ -92,7 +92,7 @@ def test_without_its_registry_a_pod_with_a_command_goes_on_and_says_so(cluster: 
     cluster.wait("worker", "condition=Ready")
     assert time.monotonic() - begun_s < patience.seconds(10.0)
     warning = event(cluster, "worker", "RegistryUnreachable: ")
-    assert "this machine's own files" in warning
+    assert "the host's file system" in warning
     assert "raykube image load" in warning
     cluster.kubectl("delete", "pod", "worker")
 

@@ -9,7 +9,7 @@ import pytest
 from patience import eventually
 from web_site import API, Site
 
-from cluster.ingress.gateway.following import CLASSES, GATEWAYS, ROUTES
+from cluster.ingress.gateway.watches import CLASSES, GATEWAYS, ROUTES
 from cluster.ingress.registration import front_of
 
 Object = dict[str, Any]

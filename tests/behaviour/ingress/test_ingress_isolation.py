@@ -18,7 +18,7 @@ from web_site import Site, backend, ingress, rule
 
 from cluster.client import rejection_reporter
 from cluster.ingress import configuration
-from cluster.ingress.gateway.following import GATEWAYS, ROUTES
+from cluster.ingress.gateway.watches import GATEWAYS, ROUTES
 from cluster.ingress.nginx import PREFIX
 from cluster.machinery import meta, rejection_reports
 

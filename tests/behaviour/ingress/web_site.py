@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 from control.conftest import Plane, make_node
 from patience import comes_true, eventually, seconds
 
-from cluster.ingress.gateway.following import CLASSES, GATEWAYS
+from cluster.ingress.gateway.watches import CLASSES, GATEWAYS
 from cluster.ingress.haproxy import Haproxy
 from cluster.ingress.server import IngressProxy
 from cluster.kubelet.runtimes.reap import reap

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from actors.seams import system_seams
-from cluster.chaos import applied
+from cluster.chaos import experiment_objects
 from cluster.chaos.runner import Tell
 from cluster.client import Client, ClientConfig
 from raykube.testing import dev_cluster
@@ -32,13 +32,15 @@ def apply(kube: Any, name: str) -> str:
     return name
 
 
-def run_next(kube: Any, perform: applied.Perform, *, allow_commands: bool = False) -> None:
+def run_next(
+    kube: Any, perform: experiment_objects.Perform, *, allow_commands: bool = False
+) -> None:
     async def main() -> None:
         client = Client(ClientConfig.from_kubeconfig(kube.kubeconfig), system_seams())
         try:
-            waiting = await applied.next_waiting(client)
+            waiting = await experiment_objects.next_waiting(client)
             assert waiting is not None
-            await applied.run(client, waiting, perform, allow_commands=allow_commands)
+            await experiment_objects.run(client, waiting, perform, allow_commands=allow_commands)
         finally:
             await client.close()
 
@@ -72,7 +74,7 @@ def test_one_whose_server_died_is_undecided(kube: Any) -> None:
 
 def test_a_verdict_that_cannot_be_written_is_logged(kube: Any, monkeypatch, caplog) -> None:
     name = apply(kube, "dns-silent")
-    monkeypatch.setattr(applied, "STATUS_TRIES", 1)
+    monkeypatch.setattr(experiment_objects, "STATUS_TRIES", 1)
     with kube.api_fault("Error", code=500, requests={"resources": [f"{PLURAL}/status"]}):
         run_next(kube, fails)
     kube.kubectl("delete", "experiment", name)

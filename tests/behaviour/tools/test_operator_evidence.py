@@ -14,7 +14,7 @@ from patience import seconds
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
 from cluster.harness.cluster import Cluster
-from cluster.operator_tests import plans, verdict, written
+from cluster.operator_tests import definition_file, plans, verdict
 from cluster.operator_tests.good_runs import GoodRuns
 from cluster.operator_tests.trial import Trial
 
@@ -39,7 +39,7 @@ def document(*command: str) -> dict[str, Any]:
 
 def judged(name: str) -> verdict.Result:
     """Compare a run with itself, so that only the evidence decides."""
-    test = written.read(document(sys.executable, str(OPERATOR)))
+    test = definition_file.read(document(sys.executable, str(OPERATOR)))
     plan = plans.parse(name, test.steps)
     outcome = Trial(test, ".", seconds(0.3), seconds(10)).run(plan)
     assert not outcome.problems, outcome.said

@@ -14,11 +14,11 @@ from patience import seconds
 from cluster.cli.errors import CommandError
 from cluster.cli.main import cli
 from cluster.machinery import config_files
-from cluster.operator_tests import plans, verdict, written
+from cluster.operator_tests import definition_file, plans, verdict
+from cluster.operator_tests.definition_file import OperatorTest
 from cluster.operator_tests.good_runs import GoodRuns
 from cluster.operator_tests.trial import Trial
 from cluster.operator_tests.verdict import FOUND
-from cluster.operator_tests.written import OperatorTest
 
 FILE = Path(__file__).parents[3] / "examples" / "testing" / "websites-test.yaml"
 WITH_BUGS = Path(__file__).parents[1] / "operators" / "websites_with_bugs.py"
@@ -37,7 +37,7 @@ def text(bug: str = "") -> str:
 
 
 def read(bug: str = "") -> OperatorTest:
-    return written.read(config_files.parse(text(bug).encode(), "test"))
+    return definition_file.read(config_files.parse(text(bug).encode(), "test"))
 
 
 def trial(test: OperatorTest) -> Trial:

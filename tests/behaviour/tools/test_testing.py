@@ -81,7 +81,10 @@ def test_programs_find_the_authorities_by_which_the_api_server_knows_users(
 
 
 def test_an_unknown_component_is_refused_with_those_that_exist(cluster: Cluster) -> None:
-    with pytest.raises(ValueError, match="there are: api-server"), cluster.without("cloud"):
+    with (
+        pytest.raises(ValueError, match="available components: api-server"),
+        cluster.without("cloud"),
+    ):
         pass
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from cluster.kubelet.network import node_network
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.machinery import ip_families
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 
 KUBELET = b"campaigns.kubelets.process"
 
@@ -75,8 +75,8 @@ def _family(pid: int) -> Iterator[Process]:
 def _networks(data_dir: str) -> Iterator[str]:
     if (node := node_network.recorded(data_dir)) is not None:
         pods = IPv4Network(ip_families.first(node.pod_cidr, ip_families.IPV4))
-        for route in machine_routes.table():
-            if route.link != machine_routes.REJECTED and route.to.subnet_of(pods):
+        for route in host_routes.table():
+            if route.link != host_routes.REJECTED and route.to.subnet_of(pods):
                 yield route.link
 
 

@@ -266,7 +266,7 @@ def test_a_process_without_free_descriptors_opens_nothing_until_the_fault_is_ove
 def test_an_unknown_fault_is_refused_with_those_that_exist() -> None:
     async def play() -> None:
         actor = LocalActor(ActorSpec("a", "store", ()), system_seams())
-        with pytest.raises(ActorError, match="there are: clock, cpu, descriptors, disk, "):
+        with pytest.raises(ActorError, match="available faults: clock, cpu, descriptors, disk, "):
             await actor.inject(Injection("flood", {}, 1.0))
 
     asyncio.run(play())

@@ -186,7 +186,10 @@ def test_only_lists_that_take_what_a_cache_has_are_of_the_past(api: RunningApi) 
 
 @pytest.mark.parametrize(
     ("settings", "problem"),
-    [({"effect": "Burn"}, "there are: Error"), ({"effect": "Error", "code": 200}, "choose one of")],
+    [
+        ({"effect": "Burn"}, "expected one of: Error"),
+        ({"effect": "Error", "code": 200}, "choose one of"),
+    ],
 )
 def test_what_no_server_would_do_is_refused(
     api: RunningApi, settings: dict[str, Any], problem: str

@@ -7,6 +7,7 @@ import contextlib
 import http.client
 import json
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -20,6 +21,7 @@ from patience import seconds
 
 from cluster.apiserver import app
 from cluster.apiserver.handlers import watching
+from cluster.http import listener
 from raftstore.testing import MemoryStore
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -82,15 +84,23 @@ def test_an_idle_connection_is_told_that_nothing_was_carried_out(api: RunningApi
 
 @pytest.mark.parametrize("asked", ["Connection: close", "Connection: Upgrade\r\nUpgrade: none"])
 def test_a_client_that_keeps_a_connection_whose_end_it_was_told_holds_up_nothing(
-    api: RunningApi, asked: str
+    api: RunningApi, asked: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """With these limits, a server that waited for the client would make `stop` time out."""
+    monkeypatch.setattr(listener, "STREAMS_S", 3600.0)
+    monkeypatch.setattr(listener, "ANSWERS_S", 3600.0)
     with connected(api) as link:
         link.sock.sendall(f"GET /version HTTP/1.1\r\nHost: a\r\n{asked}\r\n\r\n".encode())
         link.sock.settimeout(seconds())
         while b"HTTP/1.1 " not in link.sock.recv(1000):
             pass
         api.stop()
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+            while link.sock.recv(1000):  # This times out unless the server has closed its end.
+                pass
+    monkeypatch.undo()
     api.start()
+    assert api.json("GET", "/version")[0] == 200
 
 
 def test_watches_end_in_order_and_in_turn(api: RunningApi, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -47,7 +47,7 @@ def test_every_member_of_the_store_has_an_entry(api: Any) -> None:
     assert list(told) == ["controller-manager", "etcd-0", "etcd-1", "etcd-2", "scheduler"]
     assert told["etcd-0"] == ("True", "ok")
     assert told["etcd-1"] == ("False", "member store-1 is not healthy")
-    assert told["etcd-2"] == ("False", "the member at 127.0.0.1:7003 does not answer")
+    assert told["etcd-2"] == ("False", "the member at 127.0.0.1:7003 does not respond")
 
 
 def test_one_member_is_found_by_its_name(api: Any) -> None:

@@ -129,6 +129,6 @@ def test_a_token_that_others_could_not_verify_is_not_given(api: Any, program: Pr
 
     def refused() -> Any:
         code, _, answer = ask(api)
-        return code == 500 and "key two is not one that others are told" in answer["message"]
+        return code == 500 and "key two is not among the published keys" in answer["message"]
 
     eventually(refused)

@@ -76,7 +76,7 @@ def test_an_unknown_cluster_names_the_known_ones():
     with pytest.raises(CommandError) as refused:
         clusters.load("gone")
     assert refused.value.code == NO_CLUSTER
-    assert refused.value.hint == "there are: here"
+    assert refused.value.hint == "existing clusters: here"
 
 
 def test_merging_keeps_what_others_put_into_the_kubeconfig(tmp_path):

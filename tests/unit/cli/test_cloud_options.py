@@ -62,7 +62,7 @@ def test_settings_are_those_of_the_provider(tmp_path: Path) -> None:
     path = tmp_path / "cloud.yaml"
     path.write_text("region: eu-central-1\n")
     assert settings_files.cloud(str(path), "aws") == {"region": "eu-central-1"}
-    for provider, said in (("ray", "there is idleSeconds"), ("local", "local has no settings")):
+    for provider, said in (("ray", "expected idleSeconds"), ("local", "local has no settings")):
         with pytest.raises(CommandError, match=said):
             settings_files.cloud(str(path), provider)
 

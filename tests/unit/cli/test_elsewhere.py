@@ -72,7 +72,7 @@ def test_status_names_a_lost_machine_with_what_to_do() -> None:
 def test_a_cluster_takes_a_network_that_no_other_one_has_on_any_of_its_machines() -> None:
     assert shared_hosts.free_network(16, {18}) == 16
     assert shared_hosts.free_network(16, {16, 18}) == 20
-    with pytest.raises(CommandError, match="no free network"):
+    with pytest.raises(CommandError, match="no free address range"):
         shared_hosts.free_network(16, set(clusters.NETWORKS))
     first, second = clusters.create("one"), clusters.create("two")
     assert shared_hosts.networks(second.folder, False) == [first.network]

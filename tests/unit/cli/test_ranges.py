@@ -10,7 +10,7 @@ from cluster.cli.creation import ranges
 from cluster.cli.errors import CommandError
 from cluster.compose import ClusterSpec
 from cluster.kubelet.network import availability
-from cluster.netfilter import machine_routes
+from cluster.netfilter import host_routes
 
 PODS, SERVICES = "10.244.0.0/16,fd00:10:244::/112", "10.96.0.0/16,fd00:10:96::/112"
 WITHOUT_IPV6 = availability.why_not_ipv6()
@@ -50,7 +50,7 @@ def test_ranges_that_a_cluster_cannot_have_are_refused_with_the_cause(
 
 
 def test_pods_on_addresses_of_the_machine_have_no_ranges() -> None:
-    with pytest.raises(CommandError, match="pods have no networks of their own"):
+    with pytest.raises(CommandError, match="pods have no network namespaces"):
         wanted("10.1.0.0/16", "10.2.0.0/16", pod_networks=False)
 
 
@@ -58,12 +58,12 @@ def test_ranges_that_the_machine_reaches_elsewhere_are_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = ClusterSpec("a", "/a", 16, cluster_cidr=PODS, service_cluster_ip_range=SERVICES)
-    monkeypatch.setattr(machine_routes, "table", list)
+    monkeypatch.setattr(host_routes, "table", list)
     line = f"{'fd0000100096':0<32} 40 {'0' * 32} 00 {'0' * 32} 100 1 0 0 eth0"
-    there = [machine_routes._parse_ipv6(line.split())]
-    monkeypatch.setattr(machine_routes, "table_ipv6", list)
+    there = [host_routes._parse_ipv6(line.split())]
+    monkeypatch.setattr(host_routes, "table_ipv6", list)
     ranges.check_free(cluster)
-    monkeypatch.setattr(machine_routes, "table_ipv6", lambda: there)
+    monkeypatch.setattr(host_routes, "table_ipv6", lambda: there)
     with pytest.raises(CommandError, match="has a route to fd00:10:96::/64 already"):
         ranges.check_free(cluster)
 

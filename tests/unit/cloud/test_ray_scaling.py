@@ -92,5 +92,5 @@ def test_the_first_free_name_is_taken() -> None:
 
 def test_unknown_settings_are_refused() -> None:
     assert scaling.settings({"idleSeconds": 60}) == 60.0
-    with pytest.raises(ValueError, match="there is idleSeconds"):
+    with pytest.raises(ValueError, match="expected idleSeconds"):
         scaling.settings({"idle": 60})

@@ -142,16 +142,22 @@ def test_a_quota_is_not_written_from_caches_that_lag_behind_it():
         def list(self):
             return []
 
+    stored, written = [pod], []
+
     class Server:
         async def list(self, resource, namespace):
-            return {"items": [pod] if resource.plural == "pods" else []}
+            return {"items": stored if resource.plural == "pods" else []}
 
         async def update(self, resource, obj, subresource):
-            raise AssertionError(f"lowered to {obj['status']}")
+            written.append(obj["status"]["used"])
 
     controller = object.__new__(ResourceQuotaController)
     controller.informers, controller.client = Cache(), Server()
     asyncio.run(controller.reconcile("d/q"))
+    assert written == []
+    stored.clear()  # The API server now agrees with the cache.
+    asyncio.run(controller.reconcile("d/q"))
+    assert written == [{"pods": "0"}]
 
 
 def test_a_quota_is_counted_from_what_is_there():

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.eviction import disk, local_storage, measured, ranking, thresholds
+from cluster.kubelet.eviction import disk, local_storage, measurements, ranking, thresholds
 from cluster.kubelet.eviction.disk import DiskFootprint
 from cluster.kubelet.eviction.local_storage import DiskUsage
 from cluster.kubelet.eviction.pressure import Pressure
@@ -91,7 +91,7 @@ def test_memory_comes_first_and_what_is_not_seen_is_not_met() -> None:
 
 def candidate(of: dict[str, Any], memory: int = 0, pids: int = 0) -> ranking.Candidate:
     usage = {"main": Usage(working_set_bytes=memory, processes=pids)}
-    return measured.candidate(of, usage, DiskFootprint(), {})
+    return measurements.candidate(of, usage, DiskFootprint(), {})
 
 
 def test_who_uses_more_than_was_asked_for_goes_first_then_low_priority() -> None:
@@ -162,7 +162,7 @@ def test_folders_are_measured_by_their_blocks_and_each_file_once(tmp_path: Path)
 
 
 def test_signals_of_this_machine(tmp_path: Path) -> None:
-    found = measured.signals(str(tmp_path))
+    found = measurements.signals(str(tmp_path))
     assert {"memory.available", "pid.available", "nodefs.available"} <= found.keys()
     assert all(0 < each.available <= each.capacity for each in found.values())
 

@@ -26,7 +26,7 @@ from cluster.kubelet.runtimes import reap
 from cluster.kubelet.runtimes.base import ContainerSpec, PodSandbox
 from cluster.kubelet.runtimes.helpers import linux
 from cluster.kubelet.runtimes.process import ProcessRuntime
-from cluster.netfilter import command, interfaces, iptables, machine_routes, neighbours
+from cluster.netfilter import command, host_routes, interfaces, iptables, neighbours
 from cluster.netfilter.held_addresses import HeldAddresses
 from cluster.netfilter.iptables import Hook
 from cluster.netfilter.objects import Objects
@@ -88,7 +88,7 @@ def test_nodes_that_share_a_machine_come_and_go_one_by_one(tmp_path: Path) -> No
     os.mkdir(second)
 
     def ranges() -> set[str]:
-        return {str(route.to) for route in machine_routes.table()}
+        return {str(route.to) for route in host_routes.table()}
 
     def work() -> None:
         for _ in range(2):  # a kubelet that starts again
@@ -309,7 +309,7 @@ def test_pods_of_two_nodes_reach_each_other_by_ipv6_at_once(tmp_path: Path) -> N
         finally:
             for addresses in pods:
                 reap.reap(str(tmp_path / addresses[0]))
-        assert not [route for route in machine_routes.table_ipv6() if "fd00" in str(route.to)]
+        assert not [route for route in host_routes.table_ipv6() if "fd00" in str(route.to)]
         assert "fd00" not in command.run("sh", "-c", "ip -6 address >&2; exit 1")
 
     apart(work)
@@ -321,8 +321,8 @@ def test_a_machine_goes_on_listening_to_the_router_that_gives_it_its_way_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By default the kernel ignores router advertisements once forwarding is enabled."""
-    way_out = machine_routes.HostRoute("up0", IPv6Network("::/0"), is_advertised=True)
-    monkeypatch.setattr(machine_routes, "table_ipv6", lambda: [way_out])
+    way_out = host_routes.HostRoute("up0", IPv6Network("::/0"), is_advertised=True)
+    monkeypatch.setattr(host_routes, "table_ipv6", lambda: [way_out])
 
     def work() -> None:
         here = os.open(namespaces.OWN, os.O_RDONLY | os.O_CLOEXEC)

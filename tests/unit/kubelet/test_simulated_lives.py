@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from cluster.kubelet.runtimes.base import Container
-from cluster.kubelet.simulated import adoption, printed
+from cluster.kubelet.simulated import adoption, log_entries
 from cluster.kubelet.simulated.account import Account
 from cluster.kubelet.simulated.heartbeats import Periods
-from cluster.kubelet.simulated.life import PodLifecycle, advance
+from cluster.kubelet.simulated.lifecycle import PodLifecycle, advance
 from cluster.kubelet.simulated.metering import measure
 from cluster.kubelet.simulated.nodes import Model, new_nodes, status
 from cluster.kubelet.simulated.parsing import BehaviourError, of_node, of_pod, parse, rules
@@ -218,8 +218,8 @@ def test_lines_are_printed_in_time() -> None:
     lived = Lived(pod_of(), {"logs": {"lines": ["a {n}", "b"], "every": "1s"}})
     container = lived.life.containers[0]
     logs = lived.behaviour.logs
-    assert printed.count(logs, container, NOON_S + 2.5) == 3
-    texts = [printed.entry(logs, container, n).split(b" ", 3)[3] for n in range(3)]
+    assert log_entries.count(logs, container, NOON_S + 2.5) == 3
+    texts = [log_entries.entry(logs, container, n).split(b" ", 3)[3] for n in range(3)]
     assert texts == [b"a 0", b"b", b"a 2"]
 
 
@@ -341,7 +341,7 @@ def test_processor_time_goes_on_from_where_it_was_when_a_pod_is_told_to_use_less
         ({"cpu": "much"}, "usage.cpu: 'much' is no amount"),
         ({"cpu": "-1"}, "no amount"),
         ({"memory": {"soon": 1}}, "usage.memory: 'soon' is no time"),
-        ({"cpu": {"0s": 1, "2m": 2}, "every": "1m"}, "goes on after it has begun again"),
+        ({"cpu": {"0s": 1, "2m": 2}, "every": "1m"}, "is longer than its period"),
         ({"disk": 1}, "usage: unknown key 'disk'"),
     ],
 )

@@ -17,7 +17,7 @@ from cluster.kubelet.host.node_paths import NodePaths
 from cluster.kubelet.pods import tokens
 from cluster.kubelet.runtimes import host_mounts
 from cluster.kubelet.runtimes.base import Mount
-from cluster.kubelet.volumes import mounting, ownership, sub_paths, written
+from cluster.kubelet.volumes import mounting, ownership, projected_files, sub_paths
 from cluster.kubelet.volumes.local_store import LocalStore, detach_all
 from cluster.kubelet.volumes.manager import NotMounted, VolumeManager
 from cluster.kubelet.volumes.plugin import VolumeSpec
@@ -238,7 +238,7 @@ def test_a_token_is_for_the_pods_own_user_and_group(
     answer = {tokens.reference(token): {"status": {"token": "text"}}}
     places = set()
     for _ in range(2):
-        written.bring_up_to_date(obj, volume, str(tmp_path / "v"), answer, {})
+        projected_files.bring_up_to_date(obj, volume, str(tmp_path / "v"), answer, {})
         places.add(os.readlink(tmp_path / "v/..data"))
         found = (tmp_path / "v/token").stat()
         assert (stat.S_IMODE(found.st_mode), (found.st_uid, found.st_gid)) == (mode, owners)
@@ -398,7 +398,7 @@ def test_a_device_of_a_local_volume_is_formatted_once_and_mounted_for_each_pod(
         return found
 
     try:
-        assert [asyncio.run(written(name)) for name in ("a", "b")] == ["a", "ab"]
+        assert [asyncio.run(projected_files(name)) for name in ("a", "b")] == ["a", "ab"]
         assert not mounting.below(str(tmp_path))
     finally:
         mounting.run("losetup", "--detach", device)

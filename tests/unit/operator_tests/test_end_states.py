@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from cluster.operator_tests.comparison import ExpectedState, State, differences, state
-from cluster.operator_tests.written import IgnoreRule
+from cluster.operator_tests.definition_file import IgnoreRule
 
 A, B, C, D = (f"{letter * 8}-0000-0000-0000-000000000000" for letter in "abcd")
 

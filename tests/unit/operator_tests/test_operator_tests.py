@@ -8,12 +8,12 @@ import pytest
 
 from cluster.operator_tests import comparison, plans
 from cluster.operator_tests.comparison import ExpectedState
+from cluster.operator_tests.definition_file import IgnoreRule, OperatorTest, read
 from cluster.operator_tests.good_runs import GoodRuns, Outcome
 from cluster.operator_tests.plans import Miss, Old, Stop
 from cluster.operator_tests.record import Record
 from cluster.operator_tests.search import Search
 from cluster.operator_tests.verdict import FOUND, PASSED, UNDECIDED, Report, agreed, judge
-from cluster.operator_tests.written import IgnoreRule, OperatorTest, read
 
 WAIT = {"wait": {"kind": "shop", "name": "a", "until": "object.status.ready"}}
 STEPS: list[dict[str, Any]] = [

@@ -123,5 +123,5 @@ def test_a_table_that_is_gone_is_made_anew_with_all_that_it_had() -> None:
 
 
 def test_an_unknown_mode_is_refused_with_those_that_there_are() -> None:
-    with pytest.raises(ValueError, match=r"'pigeons': there are .*nftables.*userspace"):
+    with pytest.raises(ValueError, match=r"'pigeons': expected one of .*nftables.*userspace"):
         modes.create("pigeons", None, modes.Settings())  # type: ignore[arg-type]

@@ -181,7 +181,7 @@ def test_nothing_is_written_long_after_the_plugin_has_gone_and_reading_goes_on(
         assert server.rules.problem == "the plugin is not well: no"
         await server.put(SECRET, PLAIN)  # for a while
         rig.clock.passed_s = 181.0
-        with pytest.raises(Unavailable, match="the KMS plugin does not answer"):
+        with pytest.raises(Unavailable, match="the KMS plugin does not respond"):
             await server.put(SECRET, PLAIN)
         assert await value(server) == PLAIN
         plugin.say("healthz", "ok")

@@ -41,7 +41,9 @@ class Settings:
             "routes": "routes",
         }
         if unknown := sorted(set(given) - set(names)):
-            raise ValueError(f"{unknown[0]} is not supported here; there are {', '.join(names)}")
+            raise ValueError(
+                f"{unknown[0]} is not supported here; expected one of {', '.join(names)}"
+            )
         if not isinstance(routes := given.get("routes", False), bool):
             raise ValueError(f"routes: {routes} is neither true nor false")
         return cls(**{names[key]: value for key, value in given.items()})

@@ -140,7 +140,7 @@ def arguments(parameters: dict[str, str]) -> tuple[dict[str, Any], dict[str, str
             options[key] = convert(text)
         else:
             known = "type, iops, throughput, encrypted, kmsKeyId"
-            raise Refused("INVALID_ARGUMENT", f"unknown parameter {name}: there are {known}")
+            raise Refused("INVALID_ARGUMENT", f"unknown parameter {name}: expected one of {known}")
     return options, tags
 
 
@@ -149,7 +149,7 @@ def _zone(request: Any) -> str:
     for topology in (*wanted.preferred, *wanted.requisite):
         if zone := topology.segments.get(ZONE):
             return str(zone)
-    raise Refused("RESOURCE_EXHAUSTED", "no node says in which zone it is")
+    raise Refused("RESOURCE_EXHAUSTED", "no node has a zone label")
 
 
 def _translated(answer: Answer) -> Answer:

@@ -121,5 +121,5 @@ def next_index(taken: Iterable[str]) -> int:
 def settings(given: Mapping[str, Any]) -> float:
     """Return `idleSeconds` from `--cloud-config`. Raises ValueError."""
     if unknown := sorted(set(given) - {"idleSeconds"}):
-        raise ValueError(f"{unknown[0]} is not supported here; there is idleSeconds")
+        raise ValueError(f"{unknown[0]} is not supported here; expected idleSeconds")
     return float(given.get("idleSeconds", 600.0))

@@ -30,7 +30,9 @@ class EmptyDir:
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
         medium = wanted.source["emptyDir"].get("medium") or ""
         if medium not in ("", "Memory"):
-            raise ConfigError(f"volume {wanted.name}: medium {medium!r} is not there on this node")
+            raise ConfigError(
+                f"volume {wanted.name}: medium {medium!r} is not available on this node"
+            )
         uid = wanted.pod["metadata"]["uid"]
         return MountedVolume(self.name, uid, wanted.name, wanted.identity, wanted.folder)
 

@@ -162,7 +162,7 @@ def test_what_is_not_of_its_digest_is_refused(own: OwnRegistry, store: ImageStor
     assert "longer than announced" in failure(store, name, **plain)
     own.wrong = {"manifest": json.dumps({"schemaVersion": 1}).encode()}
     assert "schema version 2" in failure(store, name, **plain)
-    assert "came with digest" in failure(store, f"{own.address}/app@{own.top}", **plain)
+    assert "was received with digest" in failure(store, f"{own.address}/app@{own.top}", **plain)
     own.wrong = {"manifest": b"{" * 5_000_000}
     assert "longer than" in failure(store, name, **plain)
     own.wrong = {}

@@ -199,7 +199,7 @@ def test_a_layer_that_is_not_what_the_config_says_is_refused(made: Any, tmp_path
     (tmp_path / "root").mkdir()
     arguments = (str(tmp_path / "root"), Bounds(), UnpackTotals())
     unpack(io.BytesIO(gzip.compress(data)), *arguments, made.digest(data))
-    with pytest.raises(BadImage, match="not what the config says"):
+    with pytest.raises(BadImage, match="differs from the image config"):
         unpack(io.BytesIO(data), *arguments, made.digest(b"other"))
 
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.client import Informer, Informers
-from cluster.ingress.gateway.world import GROUP, Snapshot, is_ours
+from cluster.ingress.gateway.snapshot import GROUP, Snapshot, is_ours
 from cluster.ingress.references import TLS_TYPE, ReferenceTargets
 from cluster.machinery.resources import Resource, custom_resource
 

@@ -12,10 +12,10 @@ from typing import Protocol
 from cluster.harness.cluster import Cluster
 from cluster.harness.dev import dev_cluster
 from cluster.harness.full import NAME, full_cluster
-from cluster.operator_tests.deployed import DeployedOperator
+from cluster.operator_tests.definition_file import OperatorTest
+from cluster.operator_tests.deployed_operator import DeployedOperator
 from cluster.operator_tests.process import OperatorProcess
 from cluster.operator_tests.record import POLICY
-from cluster.operator_tests.written import OperatorTest
 
 
 class Operator(Protocol):

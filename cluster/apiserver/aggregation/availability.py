@@ -18,7 +18,7 @@ from actors.seams import Seams
 from actors.tasks import Tasks
 from cluster.apiserver.aggregation import messages
 from cluster.apiserver.aggregation.peers import Peers
-from cluster.apiserver.aggregation.registered import ApiServiceIndex
+from cluster.apiserver.aggregation.service_index import ApiServiceIndex
 from cluster.apiserver.aggregation.services import Unresolved
 from cluster.apiserver.discovery import converted
 from cluster.apiserver.proxying.answers import BackendError

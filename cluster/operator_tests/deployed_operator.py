@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from cluster.harness.cluster import Cluster
 from cluster.machinery import meta
-from cluster.operator_tests.written import Deployment
+from cluster.operator_tests.definition_file import Deployment
 
 KIND = "deployments.apps"
 GRACE_S = 1
