@@ -29,10 +29,10 @@ class WebhookIdentities:
         if user is not None:
             user.load_certificate(context)
 
-    def header(self, server: str, port: int) -> str:
-        """Return the Authorization header line for this server, or an empty string."""
+    def headers(self, server: str, port: int) -> list[tuple[str, str]]:
+        """Return the Authorization header for this server, if it has a token."""
         user = self._of(server, port)
-        return f"Authorization: Bearer {user.token}\r\n" if user and user.token else ""
+        return [("Authorization", f"Bearer {user.token}")] if user and user.token else []
 
     def _of(self, server: str, port: int) -> ClientConfig | None:
         for name in _names(server, port):

@@ -18,14 +18,21 @@ from cluster.apiserver.tracing import context as tracing
 from cluster.apiserver.webhook_certificates import vouched_for
 from cluster.apiserver.webhook_identities import WebhookIdentities
 from cluster.client.timeouts import timeout
-from cluster.http.client_connection import Connection, ConnectionLost
+from cluster.http.client import connect, encode_request
+from cluster.http.client_connection import BodyTooLarge, Connection, ConnectionLost
 from cluster.machinery.codec import json_codec
 from cluster.machinery.errors import BadRequest
+from cluster.machinery.ip_families import host_port
 
-MAX_ANSWER_BYTES = 16 << 20
+MAX_RESPONSE_BYTES = 16 << 20
 MAX_CALLS, MAX_ENDPOINTS = 100, 1000
 """Concurrent calls per endpoint, and the number of cached endpoints."""
 HTTPS_PORT = 443
+_HEADERS = (
+    ("Content-Type", "application/json"),
+    ("Accept", "application/json"),
+    ("User-Agent", "kube-apiserver-admission"),
+)
 ResolveService = Callable[[str, str], Awaitable[str]]
 """Resolves (namespace, name) to a cluster IP. Raises WebhookError."""
 
@@ -134,7 +141,7 @@ class WebhookClient:
         if connection is None:
             connection = await self._dial(endpoint)
         try:
-            status, answer = await self._post(connection, endpoint, body, limit)
+            status, response = await self._post(connection, endpoint, body, limit)
         except ConnectionLost:
             connection.close()
             if not reused:
@@ -144,34 +151,27 @@ class WebhookClient:
             connection.close()
             raise
         self._give_back(endpoint, connection)
-        return self._decoded(status, answer)
+        return self._decoded(status, response)
 
     async def _post(
         self, connection: Connection, endpoint: Endpoint, body: bytes, limit: str
     ) -> tuple[int, bytes]:
-        trace = "".join(f"{name}: {value}\r\n" for name, value in tracing.headers().items())
-        head = (
-            f"POST {_with_limit(endpoint.path, limit)} HTTP/1.1\r\n"
-            f"Host: {endpoint.server_name}:{endpoint.port}\r\n"
-            f"Content-Type: application/json\r\nAccept: application/json\r\n{trace}"
-            f"{self._identities.header(endpoint.server_name, endpoint.port)}"
-            f"User-Agent: kube-apiserver-admission\r\nContent-Length: {len(body)}\r\n\r\n"
-        )
-        connection.send(head.encode("latin-1") + body)
-        status, _ = await connection.head()
-        answer = b""
-        while piece := await connection.chunk():
-            answer += piece
-            if len(answer) > MAX_ANSWER_BYTES:
-                raise WebhookError(f"the answer is larger than {MAX_ANSWER_BYTES} bytes")
-        return status, answer
+        name, port = endpoint.server_name, endpoint.port
+        headers = [*_HEADERS, *tracing.headers().items(), *self._identities.headers(name, port)]
+        target = _with_limit(endpoint.path, limit)
+        try:
+            connection.send(encode_request("POST", target, host_port(name, port), headers, body))
+            status, _ = await connection.head()
+            return status, await connection.body(MAX_RESPONSE_BYTES)
+        except (BodyTooLarge, ValueError) as error:
+            raise WebhookError(str(error)) from error
 
-    def _decoded(self, status: int, answer: bytes) -> dict[str, Any]:
+    def _decoded(self, status: int, response: bytes) -> dict[str, Any]:
         if status != 200:
-            shown = answer[:1024].decode("utf-8", "replace").strip()
+            shown = response[:1024].decode("utf-8", "replace").strip()
             raise WebhookError(f"the server returned {status}: {shown}")
         try:
-            return json_codec.decode(answer)
+            return json_codec.decode(response)
         except BadRequest as error:
             raise WebhookError(f"failed to decode the response: {error}") from error
 
@@ -186,15 +186,8 @@ class WebhookClient:
         trusted = filter(None, (endpoint.ca_pem, self._vouched.get(endpoint)))
         context = public_context("\n".join(trusted))
         self._identities.present(endpoint.server_name, endpoint.port, context)
-        _, connection = await self._seams.network.connect(
-            endpoint.host,
-            endpoint.port,
-            Connection,
-            tls=context,
-            server_name=endpoint.server_name,
-        )
-        assert isinstance(connection, Connection)
-        return connection
+        network = self._seams.network
+        return await connect(network, endpoint.host, endpoint.port, context, endpoint.server_name)
 
 
 def _clean(path: str) -> str:
