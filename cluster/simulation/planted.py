@@ -92,7 +92,7 @@ def _without_waiting(original: Any) -> Any:
 
 
 def _deleted_at_once(original: Any) -> Any:
-    async def evict(self: Any, pod: Any) -> None:
+    async def evict(self: Any, pod: Any, *_: str) -> None:
         metadata = pod["metadata"]
         await taint_eviction.mark_disrupted(self.context, pod, "DeletionByTaintManager", "gone")
         await self.client.delete("pods", metadata["name"], metadata["namespace"], grace_period_s=0)
@@ -173,9 +173,7 @@ PLANTED: dict[str, Patch] = {
         job.JobController, "__init__", _own_write_unseen
     ),
     "identities in no order": replace(statefulset_decision, "is_parallel", _no_order),
-    "a silent node's pods are removed": replace(
-        taint_eviction.TaintEvictionController, "_evict", _deleted_at_once
-    ),
+    "a silent node's pods are removed": replace(taint_eviction, "evict", _deleted_at_once),
     "nodes are given up on a stale cache": replace(informers.Informers, "ask", _as_cached),
     "daemons go beyond maxUnavailable": replace(daemonset_decision, "limits", _down_and_one),
     "evictions spend nothing": lambda: mock.patch.object(eviction, "_spend", _anything_may_go),
