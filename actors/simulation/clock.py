@@ -63,10 +63,13 @@ class SimulatedClock:
 
     def call_later(self, delay_s: float, callback: Callable[..., Any], *args: Any) -> TimerHandle:
         delay_s = max(0.0, delay_s) / self._machine.rate
-        return self._loop.call_later(delay_s, self._process.run, self._fire, callback, args)
+        timer: TimerHandle = self._loop.call_later(
+            delay_s, self._process.run, self._fire, callback, args
+        )
+        return timer
 
     def _fire(self, callback: Callable[..., Any], args: tuple[Any, ...]) -> None:
-        self._trace.add(self._loop.time(), "timer", self._process.host)
+        self._trace.add_text(self._loop.time(), "timer", self._process.host)
         callback(*args)
 
 

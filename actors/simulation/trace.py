@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 import hashlib
-from collections import deque
 from typing import Any
 
-KEPT_LINES = 200
+BATCH_LINES = 500
 
 
 class Trace:
-    """Hashes every event in order; the last ones are kept for reports."""
+    """Hashes every event in order."""
 
     def __init__(self) -> None:
         self._hash = hashlib.blake2b(digest_size=16)
-        self.events = 0
-        self.last: deque[str] = deque(maxlen=KEPT_LINES)
+        self._lines: list[str] = []
 
     def add(self, now_s: float, what: str, *facts: Any) -> None:
-        line = f"{now_s:.6f} {what} {' '.join(map(str, facts))}"
-        self._hash.update(line.encode())
-        self.last.append(line)
-        self.events += 1
+        self.add_text(now_s, what, " ".join(map(str, facts)))
+
+    def add_text(self, now_s: float, what: str, facts: str) -> None:
+        """Add an event whose facts are already joined, which is faster for frequent events."""
+        self._lines.append(f"{now_s:.6f} {what} {facts}")
+        if len(self._lines) >= BATCH_LINES:
+            self.digest()
 
     def digest(self) -> str:
+        self._hash.update("".join(self._lines).encode())
+        self._lines.clear()
         return self._hash.hexdigest()

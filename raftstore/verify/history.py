@@ -38,16 +38,14 @@ class Applied:
         self.violations: list[str] = []
         self.replaced: dict[int, tuple[str, list[Event]]] = {}
         """For each disputed revision: the first member that applied other events, and these."""
-
-    @property
-    def newest(self) -> int:
-        return max(self.events, default=1)
+        self.newest = 1
 
     def add(self, member: str, revision: int, events: Sequence[Event], now_s: float) -> None:
         known = self.events.get(revision)
         mine = [event._replace(prev_kv=None) for event in events]
         if known is None:
             self.events[revision], self.at_s[revision] = mine, now_s
+            self.newest = max(self.newest, revision)
         elif known != mine:
             self.violations.append(f"{member} applied {mine} as {revision}, others {known}")
             self.replaced.setdefault(revision, (member, mine))
