@@ -191,7 +191,6 @@ class RaftNode:
 
     def propose(self, command: bytes, callback: Callback) -> None:
         self.raft.propose(command, callback)
-        self._snapshotter.log_bytes += len(command)
         self.kick()
 
     def read_barrier(self, done: Callable[[bool], None]) -> None:
@@ -318,6 +317,7 @@ class RaftNode:
         return self.transport.send(peer, message)
 
     def apply(self, index: int, command: bytes) -> Any:
+        self._snapshotter.log_bytes += len(command)
         return self._machine.apply(index, command)
 
     def leadership_changed(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Any
 
 from actors.seams import Seams
@@ -20,7 +21,7 @@ Cut = Callable[[], tuple[Any, Iterable[Any]]]
 
 @dataclass(frozen=True)
 class SnapshotPolicy:
-    """Take a snapshot after `entries` entries, once their size exceeds half the last snapshot."""
+    """Take a snapshot after `entries` entries or `size_bytes`, and half the last one's size."""
 
     entries: int = 10_000
     keep_entries: int = 5_000
@@ -29,6 +30,9 @@ class SnapshotPolicy:
     """The size of one log file."""
     chunk_bytes: int = CHUNK_BYTES
     """The size of a snapshot chunk in one message to a follower."""
+    size_bytes: int = 256 << 20
+    keep_bytes: int = 64 << 20
+    """Limits `keep_entries` if entries are large. The log is held in memory too."""
 
 
 class Snapshotter:
@@ -49,11 +53,12 @@ class Snapshotter:
         self.index = 0
         """The log index of the newest snapshot, including one that is in progress."""
         self.log_bytes = 0
-        """The bytes that were proposed since that snapshot."""
+        """The bytes that were applied since that snapshot."""
         self._size_bytes = 0
 
     def turn(self, raft: Raft, wal: Wal) -> None:
         enough = raft.applied_index - self.index >= self._policy.entries
+        enough = enough or self.log_bytes >= self._policy.size_bytes
         if enough and self._task is None and self.log_bytes * 2 >= self._size_bytes:
             self.index, self.log_bytes = raft.applied_index, 0
             self._task = self._tasks.run("snapshot", self._take(raft, wal), expected=Exception)
@@ -81,7 +86,9 @@ class Snapshotter:
             return
         writer.finish()
         self._size_bytes = writer.size_bytes
-        wal.forget_before(position.index - self._policy.keep_entries)
+        kept = wal.slice(position.index - self._policy.keep_entries, position.index)
+        sizes = accumulate(len(command) for command, _, _ in reversed(kept))
+        wal.forget_before(position.index - sum(size <= self._policy.keep_bytes for size in sizes))
 
     def _superseded(self, position: Position) -> bool:
         """Return whether a snapshot at least as new was installed meanwhile."""

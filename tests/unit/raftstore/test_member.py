@@ -9,6 +9,7 @@ import math
 import pathlib
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -34,6 +35,7 @@ from raftstore.errors import (
 )
 from raftstore.member import Member
 from raftstore.mvcc import store as mvcc_store
+from raftstore.raft.snapshotter import SnapshotPolicy
 from raftstore.state import ReplicatedState
 from raftstore.testing import MemoryStore
 from raftstore.types import ALL_FROM, Compare, HashKv, Put, Range, Txn
@@ -581,3 +583,25 @@ def test_the_write_that_would_cross_the_quota_is_rejected_and_alarms_can_be_disa
         await client.put(b"k", b"small")
 
     run(tmp_path, 1, scenario, quota_bytes=10_000)
+
+
+@pytest.mark.parametrize(
+    ("limits", "settings"),
+    [
+        ({}, {"snapshot_entries": 10, "keep_entries": 2}),
+        ({"size_bytes": 9000, "keep_bytes": 2000}, {}),
+    ],
+    ids=["by entries", "by bytes"],
+)
+def test_followers_keep_shortening_their_logs(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, limits: Any, settings: Any
+) -> None:
+    monkeypatch.setattr("raftstore.member.SnapshotPolicy", partial(SnapshotPolicy, **limits))
+
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        nodes = [member._node for member in store.members.values() if member._node]
+        while min(node.wal.first_index for node in nodes) < 40:
+            await client.compact((await client.put(b"key", bytes(1000))).revision)
+            assert max(node.wal.last_index for node in nodes) < 1000
+
+    run(tmp_path, 3, scenario, **settings)
