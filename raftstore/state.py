@@ -28,7 +28,7 @@ class ReplicatedState:
         return self.machine.dump(), chunks(self.machine.store.cut())
 
     def restore(self, head: Any, chunks: Iterable[Any]) -> None:
-        records = [wire.key_values(of_revision) for of_revision in chain.from_iterable(chunks)]
+        records = map(wire.key_values, chain.from_iterable(chunks))
         self.machine.load(head, records)
         self.hub.reset()
 

@@ -15,7 +15,7 @@ from raftstore import wire
 from raftstore.errors import Compacted
 from raftstore.mvcc.store import MvccStore
 from raftstore.mvcc.txn import in_range
-from raftstore.types import Event, EventType, WatchBatch
+from raftstore.types import Event, EventType, KeyValue, WatchBatch
 
 MAX_QUEUED_EVENTS = 4096
 MAX_QUEUED_BYTES = 16 << 20
@@ -107,11 +107,15 @@ class Watcher:
         last = min(store.revision, self._next_revision + CATCH_UP_REVISIONS - 1)
         for revision in range(self._next_revision, last + 1):
             self._next_revision = revision + 1
-            events = [e for e in store.events(revision) if self.wants(e)]
+            events = [e for e in store.events(revision, self._covers) if self.wants(e)]
             if events:
                 return self._batch(revision, events)
         self._synced = self._next_revision > store.revision
         return None
+
+    def _covers(self, record: KeyValue) -> bool:
+        """Select records before their values are decompressed."""
+        return in_range(record.key, self.key, self.range_end)
 
     def wants(self, event: Event) -> bool:
         return event.type not in self._filters and in_range(event.kv.key, self.key, self.range_end)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 
+from raftstore.mvcc.compression import expanded
 from raftstore.types import KeyValue
 
 Records = tuple[KeyValue, ...]
@@ -27,11 +28,19 @@ class History:
     def at(self, revision: int) -> Records:
         return self._by_revision.get(revision, ())
 
-    def forget(self, records: Iterable[KeyValue]) -> None:
-        for record in records:
-            revision = record.mod_revision
-            kept = tuple(r for r in self._by_revision[revision] if r is not record)
-            self.size_bytes -= record_size_bytes(record)
+    def replace(self, record: KeyValue) -> None:
+        """Replace a record by another form of the same version."""
+        key, version, revision = record.key, record.version, record.mod_revision
+        self._by_revision[revision] = tuple(
+            [record if r.key == key and r.version == version else r for r in self.at(revision)]
+        )
+
+    def forget(self, records: Sequence[KeyValue]) -> None:
+        """Remove records. Each revision is rebuilt once, however many records it loses."""
+        self.size_bytes -= sum(map(record_size_bytes, records))
+        forgotten = set(map(id, records))
+        for revision in {record.mod_revision for record in records}:
+            kept = tuple([r for r in self._by_revision[revision] if id(r) not in forgotten])
             if kept:
                 self._by_revision[revision] = kept
             else:
@@ -39,9 +48,9 @@ class History:
 
     def cut(self) -> Iterator[Records]:
         """Return all current records in order. Later changes do not affect the iterator."""
-        return iter(list(self._by_revision.values()))
+        return (tuple(map(expanded, records)) for records in list(self._by_revision.values()))
 
 
 def record_size_bytes(record: KeyValue) -> int:
-    """Estimate a record's memory: its key and value, plus a constant overhead."""
+    """Estimate a record's uncompressed size: its key and value, plus a constant overhead."""
     return len(record.key) + len(record.value) + 200

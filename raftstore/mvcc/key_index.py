@@ -2,7 +2,8 @@
 
 A key's history is the list of its records in order of revision. A deletion is a record of version
 0, and the next put starts again at version 1. Transactions change a key at most once per revision,
-so a revision identifies a record.
+so a revision identifies a record. The value of a superseded record may be compressed: see
+`compression.expanded`.
 """
 
 from __future__ import annotations
@@ -46,6 +47,11 @@ class KeyIndex:
             dict.__setitem__(live, key, record)
         else:
             live[key] = record
+
+    def replace(self, record: KeyValue) -> None:
+        """Replace a superseded record by another form of the same version."""
+        history = self._histories[record.key]
+        history[bisect_right(history, record.mod_revision, key=_REVISION) - 1] = record
 
     def count(self, key: bytes, range_end: bytes) -> int:
         """Count the keys that currently exist in a range, in O(log n)."""

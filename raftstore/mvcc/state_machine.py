@@ -6,7 +6,7 @@ member. An error is an ordinary response, and a rejected request changes nothing
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from raftstore import wire
@@ -253,7 +253,7 @@ class Machine:
         dumped = [part.dump() for part in parts]
         return [store.revision, store.compacted_revision, *dumped, self.alarms.all()]
 
-    def load(self, head: Sequence[Any], records: Sequence[Sequence[KeyValue]]) -> None:
+    def load(self, head: Sequence[Any], records: Iterable[Sequence[KeyValue]]) -> None:
         """Replace the state by a snapshot: a `head` from `dump`, and the records of each
         revision.
         """

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from itertools import islice
 
 from raftstore.errors import Compacted, FutureRevision, NegativeRevision
 from raftstore.mvcc import selection
+from raftstore.mvcc.compression import MIN_VALUE_BYTES, Compressor, expanded
 from raftstore.mvcc.history import History, Records
 from raftstore.mvcc.key_index import KeyIndex
-from raftstore.types import Event, KeyValue, Range, RangeResult
+from raftstore.types import Event, EventType, KeyValue, Range, RangeResult
 
 FIRST_REVISION = 1
 """The revision of an empty store. As in etcd, the first write gets revision 2."""
 SCAN_KEYS = 5000
 """The keys that one step of `scan` reads: a few milliseconds of work."""
+COMPRESSIBLE_RECORDS = 256
+"""Replacing a record copies its revision, so the records of larger revisions are not compressed."""
 
 
 class MvccStore:
@@ -25,15 +28,31 @@ class MvccStore:
         self.compacted_revision = 0
         self.keys = KeyIndex()
         self.history = History()
+        self._compressor = Compressor()
 
     @property
     def size_bytes(self) -> int:
         return self.history.size_bytes
 
+    def add(self, record: KeyValue, previous: KeyValue | None) -> None:
+        """Index a record of the revision in progress. It supersedes `previous`."""
+        self.keys.add(record)
+        if previous is None or len(previous.value) < MIN_VALUE_BYTES:
+            return
+        if 0 < len(self.history.at(previous.mod_revision)) <= COMPRESSIBLE_RECORDS:
+            self._compressor.add(previous, record.mod_revision)
+
     def commit(self, records: Records) -> None:
         """Commit records that are already in the index as the next revision."""
         self.revision += 1
-        self.history.append(self.revision, records)
+        self._append(self.revision, records)
+
+    def _append(self, revision: int, records: Records) -> None:
+        self.history.append(revision, records)
+        if self._compressor.is_due:
+            for record in self._compressor.compress():
+                self.keys.replace(record)
+                self.history.replace(record)
 
     def range(self, request: Range, *, committed: bool = False) -> RangeResult:
         """Read a range at the current or an earlier revision. Raises Compacted, FutureRevision.
@@ -75,7 +94,11 @@ class MvccStore:
             count += len(found)
             if not request.count_only:
                 found = found if limit is None else found[: limit - len(kvs)]
-                kvs += [kv._replace(value=b"") for kv in found] if strips_values else found
+                kvs += (
+                    [kv._replace(value=b"") for kv in found]
+                    if strips_values
+                    else map(expanded, found)
+                )
             if len(keys) < SCAN_KEYS:
                 break
             start = keys[-1] + b"\0"
@@ -108,7 +131,7 @@ class MvccStore:
         count = len(kvs) + sum(1 for _ in found)
         if request.count_only:
             return RangeResult(self.revision, [], False, count)
-        return self._result(request, kvs, count)
+        return self._result(request, [*map(expanded, kvs)], count)
 
     def _result(self, request: Range, kvs: list[KeyValue], count: int) -> RangeResult:
         more = len(kvs) < count
@@ -120,13 +143,14 @@ class MvccStore:
             kvs = [kv._replace(value=b"") for kv in kvs]
         return RangeResult(self.revision, kvs, more, count)
 
-    def events(self, revision: int) -> list[Event]:
+    def events(self, revision: int, wanted: Callable[[KeyValue], bool] = bool) -> list[Event]:
         """Return the events of a revision, with the previous versions that are still retained."""
-        return [self._event(record) for record in self.history.at(revision)]
+        return [self._event(record) for record in self.history.at(revision) if wanted(record)]
 
     def _event(self, record: KeyValue) -> Event:
         previous = self.keys.version_at(record.key, record.mod_revision - 1)
-        return Event("put" if record.version else "delete", record, previous)
+        kind: EventType = "put" if record.version else "delete"
+        return Event(kind, expanded(record), previous and expanded(previous))
 
     def compact(self, revision: int) -> None:
         """Discard the versions that were superseded at or before `revision`.
@@ -143,8 +167,8 @@ class MvccStore:
             for record in self.history.at(main)
         }
         self.compacted_revision = revision
-        for key in changed:
-            self.history.forget(self.keys.compact(key, revision))
+        self._compressor.forget_until(revision)
+        self.history.forget([r for key in changed for r in self.keys.compact(key, revision)])
 
     def cut(self) -> Iterator[Records]:
         """Return the current records of each revision, in order."""
@@ -158,7 +182,7 @@ class MvccStore:
         store = cls()
         for records in cut:
             for record in records:
-                store.keys.add(record)
-            store.history.append(records[0].mod_revision, tuple(records))
+                store.add(record, store.keys.get(record.key))
+            store._append(records[0].mod_revision, tuple(records))
         store.revision, store.compacted_revision = revision, compacted_revision
         return store

@@ -275,7 +275,8 @@ class Transaction:
         if previous and (op.ignore_value or op.ignore_lease):
             value = previous.value if op.ignore_value else value
             lease = previous.lease if op.ignore_lease else lease
-        record = KeyValue(op.key, value, created, self._revision, version, lease)
+        key = previous.key if previous else op.key  # All versions share one copy of the key.
+        record = KeyValue(key, value, created, self._revision, version, lease)
         self._record(Event("put", record, previous))
         return PutResult(self._revision, previous if op.prev_kv else None)
 
@@ -286,5 +287,5 @@ class Transaction:
         return DeleteResult(self._so_far, len(found), found if op.prev_kv else ())
 
     def _record(self, event: Event) -> None:
-        self._store.keys.add(event.kv)
+        self._store.add(event.kv, event.prev_kv)
         self.events.append(event)
