@@ -19,6 +19,8 @@ from raftstore.grpc_server.status import CallFailed, StatusCode
 
 MAX_REQUEST_BYTES = 3 << 19
 """1.5 MiB: the default of etcd's `--max-request-bytes`."""
+_API_VERSIONS = frozenset(b"3.%d" % minor for minor in range(20))
+"""Other versions are counted as unknown, so that clients cannot add any number of series."""
 
 Unary = Callable[[Any, Asker], Awaitable[Any]]
 ServerStream = Callable[[Any, Asker], AsyncIterator[Any]]
@@ -95,6 +97,7 @@ class Calls:
 
     def unary(self, request_type: Any, handler: Unary) -> EtcdMethod:
         async def serve(channel: Channel) -> None:
+            self._count(channel.http, "unary")
             request = await channel.request(request_type)
             if _requires_leader(channel.http):
                 await self._core.check_leader()
@@ -121,7 +124,12 @@ class Calls:
 
         return EtcdMethod("bidi_stream", serve)
 
+    def _count(self, request: Request, kind: str) -> None:
+        version = request.headers.get(b"client-api-version", b"")
+        self._core.requests[version if version in _API_VERSIONS else b"unknown", kind] += 1
+
     async def _send_all(self, channel: Channel, responses: Any) -> None:
+        self._count(channel.http, "stream")
         leader = self._core.requiring_leader() if _requires_leader(channel.http) else nullcontext()
         async with aclosing(responses), leader:
             async for response in responses:

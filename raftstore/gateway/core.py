@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeVar
 
@@ -81,6 +82,10 @@ class Core:
         self._term = 0
         self.has_leader = False
         """Whether the local member knew a leader when it was last asked."""
+        self.watches = 0
+        """The number of open watches, for `/metrics`."""
+        self.requests: Counter[tuple[bytes, str]] = Counter()
+        """The number of calls by the client's API version and by type, for `/metrics`."""
         self._leader_seen_s = seams.clock.now()
         self._requiring_leader: set[asyncio.Timeout] = set()
 

@@ -97,7 +97,8 @@ class Maintenance:
     async def hash(self, request: Any, asker: Asker) -> Any:
         await self._core.check_administrator(asker)
         hashed = await self._core.local.hash_kv()
-        return pb.HashResponse(header=self._core.header(hashed.revision), hash=hashed.hash)
+        # An empty store has the hash 0, which etcd's clients take for a missing field.
+        return pb.HashResponse(header=self._core.header(hashed.revision), hash=hashed.hash or 1)
 
     async def hash_kv(self, request: Any, asker: Asker) -> Any:
         await self._core.check_administrator(asker)

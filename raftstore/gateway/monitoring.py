@@ -122,6 +122,7 @@ class Monitoring:
             return HTTPStatus.SERVICE_UNAVAILABLE, TEXT, text.encode()
         lines = [
             *_member_lines(status, is_learner),
+            *_client_lines(self._core),
             *_call_lines(self._methods),
             *process_metrics.lines(),
         ]
@@ -145,6 +146,15 @@ def _member_lines(status: MemberStatus, is_learner: bool) -> Iterator[str]:
     for series, value in gauges.items():
         yield f"# TYPE {series.partition('{')[0]} gauge"
         yield f"{series} {value:d}"
+
+
+def _client_lines(core: Core) -> Iterator[str]:
+    yield "# TYPE etcd_debugging_mvcc_watcher_total gauge"
+    yield f"etcd_debugging_mvcc_watcher_total {core.watches}"
+    yield "# TYPE etcd_server_client_requests_total counter"
+    for (version, kind), count in core.requests.items():
+        labels = f'client_api_version="{version.decode()}",type="{kind}"'
+        yield f"etcd_server_client_requests_total{{{labels}}} {count}"
 
 
 def _call_lines(methods: Mapping[str, EtcdMethod]) -> Iterator[str]:

@@ -123,13 +123,14 @@ class _Stream:
             if end and end != ALL_FROM and key >= end:
                 raise InvalidRequest("mvcc: watcher range is empty")
             watch_id = self._new_id(request.watch_id)
-            await self._core.execute(self._asker, Range(key, end, count_only=True), True)
+            found = await self._core.execute(self._asker, Range(key, end, count_only=True), True)
         except AuthError as error:
             await self._refuse(request.watch_id, error)
         except InvalidRequest as error:
             await self._refuse(NO_WATCH, error)
         else:
             self._watches[watch_id] = watch = _Watch(self, watch_id, request, key, end)
+            watch.created_revision = found.revision
             watch.task = self.spawn(watch.run(self._core))
             await watch.created.wait()
 
@@ -224,6 +225,8 @@ class _Watch:
     """Forwards the batches of one watch. All events up to `revision` have been sent."""
 
     task: asyncio.Task[None]
+    created_revision: int
+    """As in etcd, events from the history have the store's revision in their header."""
 
     def __init__(self, stream: _Stream, watch_id: int, request: Any, key: bytes, end: bytes):
         self._stream, self._id, self._request = stream, watch_id, request
@@ -243,6 +246,7 @@ class _Watch:
             filters=filters,
             fallback=core.local,
         )
+        core.watches += 1
         try:
             if request.start_revision > 0:
                 await self._tell_created(0)
@@ -257,12 +261,15 @@ class _Watch:
             await self._tell_created(0)
             await self._stream.send(self._id, canceled=True, cancel_reason=str(error))
         finally:
+            core.watches -= 1
             self.created.set()
             self._stream.ended(self._id)
             del self.task  # The traceback of a cancelled task refers to this watch.
 
     async def _tell(self, batch: WatchBatch) -> None:
-        await self._tell_created(batch.revision)
+        # A write may precede the first batch. Clients expect events after the confirmed revision.
+        first = batch.events[0].kv.mod_revision - 1 if batch.events else batch.revision
+        await self._tell_created(first)
         if batch.events:
             await self._tell_events(batch)
         elif self._request.progress_notify and self._heard:
@@ -283,7 +290,7 @@ class _Watch:
         for number, fragment in enumerate(fragments):
             await self._stream.send(
                 self._id,
-                revision=batch.revision,
+                revision=max(batch.revision, self.created_revision),
                 events=fragment,
                 fragment=number < len(fragments) - 1,
             )

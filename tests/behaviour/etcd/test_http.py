@@ -264,6 +264,17 @@ def test_metrics_have_etcds_names_and_follow_the_store(ours: Client, etcd: Clien
     revision = ours.post("kv/range", key=b64("a"))[1]["header"]["revision"]
     assert after["etcd_debugging_mvcc_current_revision"] == int(revision)
     assert after["etcd_server_is_leader"] == 1
+    calls = 'etcd_server_client_requests_total{client_api_version="unknown",type="unary"}'
+    assert after[calls] == before.get(calls, 0) + 1
+
+    watches = "etcd_debugging_mvcc_watcher_total"
+    eventually(lambda: metrics(ours)[watches] == 0)
+    with contextlib.closing(ours.connect()) as connection:
+        connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": b64("a")}}))
+        with connection.getresponse() as response:
+            assert b'"created":true' in response.readline()
+            assert metrics(ours)[watches] == 1
+    eventually(lambda: metrics(ours)[watches] == 0)
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")

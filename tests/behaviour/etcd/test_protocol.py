@@ -521,3 +521,15 @@ def test_users_do_what_their_roles_permit_as_long_as_their_password_stays(
 
 def test_monitors_see_the_same_pages(both: tuple[Client, Client]) -> None:
     alike(both, lambda client: [client.page("/health"), sorted(client.page("/version"))])
+
+
+def test_events_from_the_history_have_the_current_revision(both: tuple[Client, Client]) -> None:
+    def case(client: Client) -> Answers:
+        start = raw.revision(client) + 1
+        answers(client, put(b"past"), put(b"past"), put(b"other"))
+        with contextlib.closing(client.watch()) as stream:
+            stream.create(key=b"past", start_revision=start)
+            stream.take()
+            return [stream.take().header.revision - start]
+
+    assert alike(both, case) == [2]
