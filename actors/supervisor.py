@@ -346,7 +346,9 @@ class Supervisor:
         self._publisher.changed()
 
 
-STOP_ORDER = ("fleet", "node", "scheduler", "controller-manager", "api-server", "store")
+STOP_ORDER = (
+    "fleet", "node", "scheduler", "controller-manager", "api-server", "aux-store", "store",
+)  # fmt: skip
 """Kinds stop in this order, so that a component stops before those that it writes to."""
 
 

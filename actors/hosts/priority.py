@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 
 NICE = -10
-KINDS = ("store", "api-server", "controller-manager", "scheduler")
+KINDS = ("store", "aux-store", "api-server", "controller-manager", "scheduler")
 """The kinds of actors that get priority. Nodes are excluded, because pods would inherit it."""
 
 

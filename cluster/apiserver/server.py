@@ -9,6 +9,7 @@ import errno
 import logging
 import platform
 import ssl
+from collections.abc import Sequence
 from dataclasses import asdict
 from functools import partial
 from typing import Any, cast
@@ -18,7 +19,7 @@ from actors.component import Config, Health
 from actors.followed_file import FollowedFile
 from actors.injection import Fault
 from actors.seams import Seams
-from actors.tasks import Tasks
+from actors.tasks import Tasks, wait_for
 from actors.tls import server_context
 from cluster.apiserver import (
     bootstrap,
@@ -38,6 +39,7 @@ from cluster.apiserver.aggregation.aggregation import Aggregation
 from cluster.apiserver.app import App
 from cluster.apiserver.audit.recorder import Auditor
 from cluster.apiserver.authz import bootstrap as roles
+from cluster.apiserver.aux_storage import AuxStorage
 from cluster.apiserver.catalogue import Catalogue
 from cluster.apiserver.context import Context
 from cluster.apiserver.definitions.controller import DefinitionController
@@ -103,9 +105,14 @@ class ApiServer:
     /healthz and /readyz also fail for as long as `startup_check` returns a problem.
     """
 
-    def __init__(self, store: Store | None = None, startup_check: health.Check = str) -> None:
+    def __init__(
+        self, store: Store | None = None, startup_check: health.Check = str,
+        aux_store: Store | None = None,
+    ) -> None:  # fmt: skip
         self._given_store, self._startup_check = store, startup_check
-        self._client: StoreClient | None = None
+        self._given_aux_store = aux_store
+        self._clients: list[StoreClient] = []
+        self._aux: AuxStorage | None = None
         self._listener: HttpListener | None = None
         self._feed: Feed | None = None
         self._views: dict[Resource, VersionFeed] = {}
@@ -161,6 +168,11 @@ class ApiServer:
         interval_s = settings.compaction_interval_s
         compact = partial(compactor.run, store, seams, self._feed, interval_s)
         self._tasks.keep("compaction", compact)
+        if (aux := self._aux) is not None:
+            aux.feed.start()
+            self._tasks.keep("auxiliary store probe", partial(self._probe_aux, aux))
+            compact = partial(compactor.run, aux.store, seams, aux.feed, interval_s)
+            self._tasks.keep("auxiliary store compaction", compact)
 
     async def _listen_for_pods(self, tls: ssl.SSLContext) -> None:
         """Listen on the address for pods. It exists only after a node has started on this host."""
@@ -183,24 +195,26 @@ class ApiServer:
         self._has_joined = True
 
     async def _open_store(self, seams: Seams, settings: ApiServerSettings) -> Store:
-        store = await self._dialled(seams, settings)
+        store = self._given_store or await self._dialled(settings.store)
+        if settings.aux_resources:
+            aux = self._given_aux_store or await self._dialled(settings.aux_store)
+            self._aux = AuxStorage(aux, store, seams, settings)
         if not settings.encryption:
             return store
         rules = encryption.load(settings.encryption, seams)
         await rules.start()
         self._encrypted = encryption.EncryptedStore(store, rules)
         interval_s = settings.config_reload_s
+        others = [self._aux.encrypt_like(self._encrypted)] if self._aux else []
         self._files.append(
-            encryption.following(self._encrypted, settings.encryption, seams, interval_s)
+            encryption.following(self._encrypted, settings.encryption, seams, interval_s, *others)
         )
         return cast(Store, self._encrypted)
 
-    async def _dialled(self, seams: Seams, settings: ApiServerSettings) -> Store:
-        if self._given_store is not None:
-            return self._given_store
-        self._client = StoreClient(list(settings.store), settings.store_tls)
-        await self._client.start(seams)
-        return self._client
+    async def _dialled(self, members: Sequence[str]) -> Store:
+        self._clients.append(client := StoreClient(list(members), self._settings.store_tls))
+        await client.start(self._seams)
+        return client
 
     def _compose(self, store: Store) -> None:
         seams, settings = self._seams, self._settings
@@ -210,10 +224,12 @@ class ApiServer:
             r: ResourceCache(r, table.strategy(r).fields, converted=r in deferred) for r in builtin
         }
         caches = cache.by_prefix({r: each for r, each in own.items() if r not in deferred})
-        self._feed = Feed(store, seams, caches)
+        aux = self._aux
+        self._feed = Feed(store, seams, aux.take_caches(caches) if aux else caches)
         for resource, view in deferred.items():
-            read = partial(self._feed.read, prefix := keys.prefix(resource))
-            self._views[resource] = VersionFeed(self._feed, own[resource], view, seams, read)
+            feed = aux.feed if aux and aux.holds(resource) else self._feed
+            read = partial(feed.read, prefix := keys.prefix(resource))
+            self._views[resource] = VersionFeed(feed, own[resource], view, seams, read)
             caches[prefix].mirrors.append(self._views[resource])
         self._allocator = Allocator(
             store, settings.service_cidr, seams.randomness, self._service_cidrs
@@ -227,24 +243,28 @@ class ApiServer:
             settings.admission_control_config_file,
         )
         counted = "ResourceQuota" in plugins.names
-        quotas = Quotas(
+        quotas_with = partial(
+            Quotas,
             store,
             caches["/registry/resourcequotas/"],
-            self._feed,
-            counted,
-            plugins.of("ResourceQuota").get("limitedResources") or (),
-            QuotaDevices(caches),
+            enabled=counted,
+            limited=plugins.of("ResourceQuota").get("limitedResources") or (),
+            devices=QuotaDevices(caches),
         )
+        quotas = quotas_with(self._feed)
         gates = settings.feature_gates or {}
         env = Environment(store, seams, self._feed, self._allocator, leases, guard, quotas, gates)
+        env = dataclasses.replace(env, fenced=aux.fenced) if aux else env
+        aux_env = aux.environment(env, quotas_with) if aux else env
         self._catalogue = Catalogue()
         self._served = self._catalogue.served
         for resource in builtin:
-            progress: Progress = self._views.get(resource, self._feed)
+            home = aux_env if aux and aux.holds(resource) else env
+            progress: Progress = self._views.get(resource, home.feed)
             form = deferred.get(resource)
-            its_env = dataclasses.replace(env, feed=progress) if form else env
+            its_env = dataclasses.replace(home, feed=progress) if form else home
             registry = Registry(resource, table.strategy(resource), own[resource], its_env, form)
-            lister = Lister(store, progress, own[resource], form)
+            lister = Lister(home.store, progress, own[resource], form)
             warning = table.KINDS[f"{resource.api_version}/{resource.plural}"].warning
             served = ServedResource(resource, registry, lister, progress, warning=warning)
             self._catalogue.put(f"{resource.api_version}/{resource.plural}", [served])
@@ -387,14 +407,12 @@ class ApiServer:
         """Probe the store every second, so that /readyz never has to wait for it."""
         assert self._feed is not None
         while True:
-            try:
-                async with asyncio.timeout(PROBE_TIMEOUT_S):
-                    await self._feed.current_revision()
-                self._store_problem = ""
-            except TimeoutError:
-                self._store_problem = "the store does not answer"
-            except StoreError as error:
-                self._store_problem = str(error) or type(error).__name__
+            self._store_problem = await _problem_of(self._feed)
+            await self._seams.clock.sleep(PROBE_S)
+
+    async def _probe_aux(self, aux: AuxStorage) -> None:
+        while True:
+            aux.problem = await _problem_of(aux.feed)
             await self._seams.clock.sleep(PROBE_S)
 
     async def _maintain(self) -> None:
@@ -423,7 +441,11 @@ class ApiServer:
                     self.bootstrapped = True
                 await self._membership.refresh()
                 await dangling.refresh()
-                await identity.refresh()
+                if self._aux is None or not self._aux.holds_leases:
+                    await identity.refresh()
+                elif not self._aux.problem:  # An outage must not delay the endpoints' refresh.
+                    with contextlib.suppress(TimeoutError):
+                        await wait_for(identity.refresh(), PROBE_TIMEOUT_S)
             except (ApiError, StoreError) as error:
                 log.info("waiting for the store: %s", error)
                 delay_s = REFRESH_S if self.bootstrapped else 0.1
@@ -436,6 +458,7 @@ class ApiServer:
     def _checks(self) -> dict[str, Any]:
         return {
             "etcd": lambda: self._store_problem,
+            **({"etcd-override-0": self._aux.check} if self._aux else {}),
             "kms-providers": lambda: self._encrypted.rules.problem if self._encrypted else "",
             "informer-sync": lambda: "" if self._following() else "the caches are loading",
             "bootstrap": lambda: self._startup_check() if self.bootstrapped else "not finished",
@@ -523,8 +546,10 @@ class ApiServer:
             await self._feed.stop()
         for view in self._views.values():
             await view.stop()
-        if self._client is not None:
-            await self._client.stop()
+        if self._aux is not None:
+            await self._aux.feed.stop()
+        for store in self._clients:
+            await store.stop()
         if self._encrypted is not None:
             await self._encrypted.rules.stop()
         if self._auditor is not None:
@@ -532,6 +557,18 @@ class ApiServer:
 
 
 def _well() -> str:
+    return ""
+
+
+async def _problem_of(feed: Feed) -> str:
+    """Return why the feed's store cannot be read, or ""."""
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT_S):
+            await feed.current_revision()
+    except TimeoutError:
+        return "the store does not answer"
+    except StoreError as error:
+        return str(error) or type(error).__name__
     return ""
 
 

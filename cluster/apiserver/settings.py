@@ -38,6 +38,10 @@ class ApiServerSettings:
     """Addresses of the store's members."""
     store_tls: Section | None = None
     """The client certificate for the store."""
+    aux_store: Sequence[str] = ()
+    """Addresses of the auxiliary store's members. `store_tls` applies to them too."""
+    aux_resources: Sequence[str] = ()
+    """What the auxiliary store holds: `events`, `leases`."""
     service_cidr: str
     """The range for Service addresses until ServiceCIDRs exist, or one range per IP family."""
     name_servers: Sequence[str] = ()

@@ -141,7 +141,7 @@ class RunningComponents:
     def addresses(self) -> dict[str, list[str]]:
         """Return the addresses at which each component listens for the others."""
         found = {name: list(entry["addresses"]) for name, entry in self.picture().items()}
-        for name, places in store_access.places(self._folder).items():
+        for name, places in store_access.all_places(self._folder).items():
             found[name] = sorted({*found.get(name, []), *places})
         return found
 

@@ -77,6 +77,9 @@ def cli() -> None:
 @CONFIG
 @click.option("--members", type=click.Choice(["1", "3", "5"]), default="3", show_default=True,
               help="Number of store members (the equivalent of etcd).")  # fmt: skip
+@click.option("--aux-store", type=click.Choice(["events", "leases"]), multiple=True,
+              help="Keep this resource in a second store with as many members, like "
+              "kube-apiserver's --etcd-servers-overrides. Can be repeated.")  # fmt: skip
 @click.option("--nodes", type=NumberOrAuto(0, 200), default=3, show_default=True,
               metavar="NUMBER|auto", help="auto: one node per host of the Ray cluster, including "
               "hosts that join later.")  # fmt: skip
@@ -209,7 +212,7 @@ def up(context: click.Context, /, **_values: object) -> None:
     """Start a cluster and wait until it is ready.
 
     If a stopped cluster of that name exists, it is restarted with all its data. Options change its
-    settings, except for its members, runtime, pod network, address ranges and API port. --nodes can
+    settings, except for its stores, runtime, pod network, address ranges and API port. --nodes can
     only be increased: use `raykube nodes remove` to remove nodes.
     """
     from cluster.cli.creation import up

@@ -42,6 +42,8 @@ class ClusterSpec:
     home: str = ""
     """The `Machine.pin` of the supervisor's host; "" with a private Ray head."""
     members: int = 3
+    aux_store: list[str] = field(default_factory=list)
+    """The resources in the auxiliary store, which has as many members as the main store."""
     api_servers: int = 1
     api_port: int = 6443
     """Differs from the default if another program listens on port 6443 on all addresses."""

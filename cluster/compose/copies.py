@@ -26,7 +26,8 @@ _KEYS = (
 FILES = (
     *(f"pki/{name}" for name in _KEYS),
     PLAN, MACHINES, added.FILE_NAME, overrides.FILE_NAME, "actors", "store-members", "ray-address",
-    "ray-head", "kubeconfig", "kubeconfig-path", "etcd.env", replica.TERM, SPEC,
+    "aux-store-members", "ray-head", "kubeconfig", "kubeconfig-path", "etcd.env", replica.TERM,
+    SPEC,
 )  # fmt: skip
 """SPEC is written last, because it makes a directory valid."""
 _LOCK = "replica.lock"

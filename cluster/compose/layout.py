@@ -9,11 +9,11 @@ from typing import Any
 
 from actors.placement import Machine, find, spread
 from cluster.compose.cluster_spec import ClusterSpec
+from cluster.compose.store_access import AUX, KINDS, MAIN, StoreGroup
 from cluster.kubelet.network.pod_networks import gateway
 
-CLIENT_PORT, PEER_PORT, API_PORT, KUBELET_PORT, DNS_PORT = 2379, 2380, 6443, 10250, 53
-METRICS_PORT = 4443
-ETCD_PORT, FLEET_PORT = 12379, 20250
+CLIENT_PORT, PEER_PORT, ETCD_PORT = MAIN.client_port, MAIN.peer_port, MAIN.etcd_port
+API_PORT, KUBELET_PORT, DNS_PORT, METRICS_PORT, FLEET_PORT = 6443, 10250, 53, 4443, 20250
 ENDPOINT_AT, API_SERVERS_AT = 29, 30
 """Last octets of the control plane endpoint and the first API server in a single-host cluster."""
 FLEETS_AT = 90
@@ -26,6 +26,7 @@ PAST_RAY = 11000
 """Offset added to a port in that range on the hosts of an external Ray cluster."""
 _PORTS = {
     "members": (CLIENT_PORT, PEER_PORT, ETCD_PORT),
+    "aux_members": (AUX.client_port, AUX.peer_port, AUX.etcd_port),
     "api_servers": (),
     "schedulers": (SCHEDULER_PORT,),
     "controller_managers": (MANAGER_PORT, CLOUD_MANAGER_PORT, METRICS_PORT),
@@ -61,6 +62,15 @@ class Layout:
     """The range at which pods reach API servers that have loopback addresses."""
     endpoint: str = ""
     """The `host:port` that several API servers on one host share as the control plane endpoint."""
+    aux_members: tuple[Instance, ...] = ()
+
+    def members_of(self, group: StoreGroup) -> tuple[Instance, ...]:
+        return self.aux_members if group is AUX else self.members
+
+    def addresses_of(self, group: StoreGroup, port: int) -> dict[str, str]:
+        """Return each member's `host:port` for one of the group's default ports."""
+        members = self.members_of(group)
+        return {one.name: store_address(members, one, port) for one in members}
 
     def api_address(self, server: Instance) -> str:
         return f"{server.address}:{_port(self.api_servers, server, self.api_port)}"
@@ -83,13 +93,12 @@ class Layout:
     @property
     def store_endpoints(self) -> list[str]:
         """Client addresses of the store's members."""
-        return [store_address(self.members, one, CLIENT_PORT) for one in self.members]
+        return [*self.addresses_of(MAIN, CLIENT_PORT).values()]
 
     @property
     def etcd_urls(self) -> list[str]:
         """The URLs of the members' etcd gateways, if these are enabled."""
-        members = self.members
-        return [f"https://{store_address(members, one, ETCD_PORT)}" for one in members]
+        return [f"https://{each}" for each in self.addresses_of(MAIN, ETCD_PORT).values()]
 
 
 def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
@@ -125,6 +134,7 @@ def layout(cluster: ClusterSpec, machines: Sequence[Machine]) -> Layout:
         cluster.api_port,
         cluster.range_without_pods if alone and cluster.pod_networks else "",
         _endpoint(cluster) if alone and cluster.api_servers > 1 else "",
+        place(AUX.kind, cluster.members if cluster.aux_store else 0, 0, 20),
     )
     return _with_ports(placed, cluster.ports)
 
@@ -138,7 +148,7 @@ def _machines(
 ) -> list[Machine]:
     """Return a host for each instance. Stateless instances move while their host is unavailable."""
     found = spread(count, machines)
-    if kind == "store":
+    if kind in KINDS:
         pins = [cluster.moved.get(f"{kind}-{index}", "") for index in range(count)]
         return [_moved(pin, machines) if pin else m for pin, m in zip(pins, found, strict=True)]
     present = [machine for machine in machines if not machine.away] or machines

@@ -69,7 +69,7 @@ def _actors(builder: ActorSpecBuilder) -> tuple[ActorSpec, ...]:
     placed = builder.layout
     nodes = zip(builder.cluster.node_indices, placed.nodes, strict=True)
     return (
-        *(member_actor(builder, member) for member in placed.members),
+        *(member_actor(builder, member) for member in (*placed.members, *placed.aux_members)),
         *(api_server_actor(builder, server) for server in placed.api_servers),
         *(manager_actor(builder, manager) for manager in placed.controller_managers),
         *(scheduler_actor(builder, scheduler) for scheduler in placed.schedulers),

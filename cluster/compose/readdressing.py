@@ -10,6 +10,7 @@ import ipaddress
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import islice
 
 from cluster.compose import term_record
@@ -19,7 +20,7 @@ from cluster.kubelet.host import node_object
 from cluster.kubelet.simulated.nodes import FLEET
 from cluster.machinery import ip_families, keys, resources
 from cluster.machinery.builtin.service import IP_CLAIMS
-from cluster.storage import claims, encoding, service_networks
+from cluster.storage import aux_store, claims, encoding, service_networks
 from cluster.storage.encoding import Object
 from cluster.storage.service_networks import Network
 
@@ -30,7 +31,7 @@ SERVICES, NODES, PODS, ENDPOINTS, CONFIG_MAPS, SLICES, CIDRS = (
         "servicecidrs.networking.k8s.io",
     )
 )  # fmt: skip
-_DROPPED = (keys.ENDPOINT_LEASES, term_record.PREFIX)
+_DROPPED = (keys.ENDPOINT_LEASES, term_record.PREFIX, aux_store.FENCE_COPIES)
 _RECREATED = (
     f"{SERVICES}default/kubernetes", f"{SERVICES}kube-system/kube-dns",
     f"{ENDPOINTS}default/kubernetes", f"{SLICES}default/kubernetes",
@@ -40,7 +41,7 @@ _RECREATED = (
 _MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 _SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
 _ROOT_CA = "/kube-root-ca.crt"
-_PREFIXES = (SERVICES, NODES, PODS, ENDPOINTS, SLICES, CIDRS, IP_CLAIMS, *_DROPPED)
+_PREFIXES = (SERVICES, NODES, PODS, ENDPOINTS, SLICES, CIDRS, IP_CLAIMS)
 Changes = dict[str, Object | None]
 """New objects by key. None deletes the key."""
 
@@ -57,10 +58,15 @@ class Readdressing:
     layout: Layout
     ca: bytes
 
+    @cached_property
+    def _dropped(self) -> tuple[str, ...]:
+        """An auxiliary store starts empty, and the main store must not keep its resources."""
+        return (*_DROPPED, *aux_store.prefixes(self.cluster.aux_store))
+
     def reads(self, key: bytes) -> bool:
         text = key.decode(errors="replace")
         is_root_ca = text.startswith(CONFIG_MAPS) and text.endswith(_ROOT_CA)
-        return is_root_ca or text.startswith(_PREFIXES)
+        return is_root_ca or text.startswith(_PREFIXES) or text.startswith(self._dropped)
 
     def changes(self, values: Mapping[bytes, bytes]) -> dict[bytes, bytes | None]:
         """Raises RangeTooSmall. Values that are encrypted or not JSON stay as they are."""
@@ -73,7 +79,7 @@ class Readdressing:
         for key, config_map in _below(objects, CONFIG_MAPS):
             changes[key] = config_map | {"data": {"ca.crt": self.ca.decode()}}
         changes |= dict.fromkeys(key for key in _RECREATED if key in objects)
-        changes |= dict.fromkeys(key for key in stored if key.startswith(_DROPPED))
+        changes |= dict.fromkeys(key for key in stored if key.startswith(self._dropped))
         return {
             key.encode(): None if new is None else encoding.encode(new)
             for key, new in changes.items()

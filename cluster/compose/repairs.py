@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 from actors.repairs import AWAY, Repair
 from cluster.compose.cluster_spec import ClusterSpec
+from cluster.compose.store_access import KINDS
 
-WITHOUT_NODES = ("store", "api-server", "controller-manager", "scheduler", "fleet")
+WITHOUT_NODES = (*KINDS, "api-server", "controller-manager", "scheduler", "fleet")
 DAMAGED = ("CorruptLog:", "CorruptSnapshot:", "is not the one that the others know")
 """Parts of the errors of a member whose directory is damaged or was wiped."""
 LEADERLESS_S = 30.0
@@ -27,10 +28,10 @@ def repairs(cluster: ClusterSpec) -> Iterator[Repair]:
     home = environment(cluster.folder)
     if cluster.members > 1:
         replace_member = command(cluster.name, "store", "replace-member", "{name}")
-        yield Repair(("store",), DAMAGED, replace_member, home)
+        yield Repair(KINDS, DAMAGED, replace_member, home)
         # After a restore or a move, a wiped member founds another store, which never has a leader.
         if_foreign = (*replace_member, "--if-foreign")
-        yield Repair(("store",), ("no leader is known",), if_foreign, home, LEADERLESS_S)
+        yield Repair(KINDS, ("no leader is known",), if_foreign, home, LEADERLESS_S)
     if grace_s := cluster.machine_grace_period_s:
         replace_machine = command(cluster.name, "replace-machine", "{machine}")
         yield Repair(WITHOUT_NODES, (AWAY,), replace_machine, home, grace_s)

@@ -6,6 +6,7 @@ from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.actor_spec_builder import ENCRYPTION, ActorSpecBuilder
 from cluster.compose.cluster_spec import DOMAIN
 from cluster.compose.layout import Instance
+from cluster.compose.store_access import AUX
 
 ISSUER = f"https://kubernetes.default.svc.{DOMAIN}"
 """The issuer of service account tokens."""
@@ -50,6 +51,9 @@ def api_server_actor(builder: ActorSpecBuilder, server: Instance) -> ActorSpec:
     }
     front, front_files = builder.front_proxy()
     config |= front
+    if builder.cluster.aux_store:
+        config["aux_store"] = [*builder.layout.addresses_of(AUX, AUX.client_port).values()]
+        config["aux_resources"] = builder.cluster.aux_store
     if builder.cluster.feature_gates:
         config["feature_gates"] = builder.cluster.feature_gates
     if builder.cluster.runtime_config:

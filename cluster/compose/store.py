@@ -4,41 +4,41 @@ from __future__ import annotations
 
 from actors.component import ActorSpec, ComponentSpec
 from cluster.compose.actor_spec_builder import ActorSpecBuilder
-from cluster.compose.layout import CLIENT_PORT, ETCD_PORT, PEER_PORT, Instance, store_address
+from cluster.compose.layout import Instance
+from cluster.compose.store_access import AUX, group_of
+
+_MEMBER, _GATEWAY = "raftstore.member:Member", "raftstore.gateway.server:Gateway"
 
 
 def member_actor(builder: ActorSpecBuilder, member: Instance) -> ActorSpec:
-    names = [member.address, "localhost", member.name]
+    group, names = group_of(member.name), [member.address, "localhost", member.name]
     tls, files = builder.identity(
         member.name,
         builder.authority.issue(f"raykube:{member.name}", ["raykube:store"], names=names),
     )
-    peers = builder.layout.members
+    peers, clients, gateways = (
+        builder.layout.addresses_of(group, port)
+        for port in (group.peer_port, group.client_port, group.etcd_port)
+    )
     config = {
         "name": member.name,
         "data_dir": builder.cluster.path("store", member.name),
-        "peer_address": store_address(peers, member, PEER_PORT),
-        "client_address": store_address(peers, member, CLIENT_PORT),
-        "peers": {peer.name: store_address(peers, peer, PEER_PORT) for peer in peers},
-        "cluster_token": f"raykube-{builder.cluster.name}",
+        "peer_address": peers[member.name],
+        "client_address": clients[member.name],
+        "peers": peers,
+        "cluster_token": f"raykube-{builder.cluster.name}{'/aux' if group is AUX else ''}",
         "heartbeat_s": 0.2,  # This halves an idle store's messages. Elections start no later.
         "tls": tls,
     }
-    if builder.cluster.etcd:
-        config["client_urls"] = [f"https://{store_address(peers, member, ETCD_PORT)}"]
-    components = [ComponentSpec("raftstore.member:Member", config)]
-    if builder.cluster.etcd:
-        components.append(_gateway(builder, member, tls))
-    return builder.spec(member, "store", components, files)
-
-
-def _gateway(builder: ActorSpecBuilder, member: Instance, tls: dict[str, str]) -> ComponentSpec:
-    peers = builder.layout.members
-    config = {
-        "address": store_address(peers, member, ETCD_PORT),
-        "endpoints": builder.layout.store_endpoints,
-        "member": store_address(peers, member, CLIENT_PORT),
+    if not builder.cluster.etcd:
+        return builder.spec(member, group.kind, [ComponentSpec(_MEMBER, config)], files)
+    config["client_urls"] = [f"https://{gateways[member.name]}"]
+    gateway = {
+        "address": gateways[member.name],
+        "endpoints": [*clients.values()],
+        "member": clients[member.name],
         "tls": tls,
         "store_tls": tls,
     }
-    return ComponentSpec("raftstore.gateway.server:Gateway", config)
+    components = [ComponentSpec(_MEMBER, config), ComponentSpec(_GATEWAY, gateway)]
+    return builder.spec(member, group.kind, components, files)

@@ -1,10 +1,34 @@
-"""Reads how a cluster's store is reached from the cluster's directory."""
+"""Reads how a cluster's stores are reached from the cluster's directory."""
 
 from __future__ import annotations
 
 import json
 from pathlib import Path
 from typing import NamedTuple
+
+
+class StoreGroup(NamedTuple):
+    """One Raft group. Its members are the actors `KIND-N`, and it listens on these ports."""
+
+    kind: str
+    client_port: int
+    peer_port: int
+    etcd_port: int
+
+    @property
+    def members_file(self) -> str:
+        return f"{self.kind}-members"
+
+
+MAIN = StoreGroup("store", 2379, 2380, 12379)
+AUX = StoreGroup("aux-store", 2383, 2384, 12383)
+"""The optional store for Events and Leases."""
+GROUPS = (MAIN, AUX)
+KINDS = tuple(group.kind for group in GROUPS)
+
+
+def group_of(member: str) -> StoreGroup:
+    return AUX if member.startswith(f"{AUX.kind}-") else MAIN
 
 
 class Place(NamedTuple):
@@ -14,13 +38,21 @@ class Place(NamedTuple):
     client: str
 
 
-def places(folder: str) -> dict[str, Place]:
-    saved = json.loads(Path(folder, "store-members").read_text(encoding="utf-8"))
+def places(folder: str, group: StoreGroup = MAIN) -> dict[str, Place]:
+    """Return the addresses by member. The result is empty if there is no auxiliary store."""
+    path = Path(folder, group.members_file)
+    if group is AUX and not path.exists():
+        return {}
+    saved = json.loads(path.read_text(encoding="utf-8"))
     return {name: Place(*addresses) for name, addresses in saved.items()}
 
 
-def client_addresses(folder: str) -> dict[str, str]:
-    return {name: place.client for name, place in places(folder).items()}
+def all_places(folder: str) -> dict[str, Place]:
+    return places(folder) | places(folder, AUX)
+
+
+def client_addresses(folder: str, group: StoreGroup = MAIN) -> dict[str, str]:
+    return {name: place.client for name, place in places(folder, group).items()}
 
 
 def certificates(folder: str) -> dict[str, str]:

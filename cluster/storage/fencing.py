@@ -32,13 +32,22 @@ class FencedStore:
         self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
     ) -> TxnResult:
         """Run the transaction. Raises 409, and changes nothing, if the term has ended."""
-        holds = Compare(self._key, "create", ">", 0)
-        result = await self._store.txn([*compare, holds], success, [*failure, Range(self._key)])
+        result = await self._txn_if_exists(self._key, compare, success, failure)
+        if result is None:
+            raise self._term_over()
+        return result
+
+    async def _txn_if_exists(
+        self, key: bytes, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op]
+    ) -> TxnResult | None:
+        holds = Compare(key, "create", ">", 0)
+        result = await self._store.txn([*compare, holds], success, [*failure, Range(key)])
         if result.succeeded:
             return result
         *responses, found = result.responses
         assert isinstance(found, RangeResult)
-        if not found.kvs:
-            text = f"{self._fence.holder} does not hold the lease in this term any more"
-            raise status.conflict(LEASES, self._fence.name, text)
-        return result._replace(responses=responses)
+        return result._replace(responses=responses) if found.kvs else None
+
+    def _term_over(self) -> status.ApiError:
+        text = f"{self._fence.holder} does not hold the lease in this term any more"
+        return status.conflict(LEASES, self._fence.name, text)

@@ -120,6 +120,9 @@ class Environment:
     guard: Guard
     quotas: Quotas
     feature_gates: Mapping[str, bool] = field(default_factory=dict)
+    fenced: Callable[[Store, Fence], FencedStore] = FencedStore
+    is_auxiliary: bool = False
+    """Whether `store` is the auxiliary store, whose revisions are unrelated to the main store's."""
 
     @cached_property
     def conflicts(self) -> BindingConflicts:
@@ -140,7 +143,7 @@ class Registry:
         """`form`: how objects are stored, unless it is that of the cache."""
         self.resource, self.strategy, self.cache = resource, strategy, cache
         self._env, self.form = env, form or cache.form
-        self._store = env.store
+        self._store, self.is_auxiliary = env.store, env.is_auxiliary
         self._prefix = keys.prefix(resource)
         is_built_in = resources.for_kind(resource.api_version, resource.kind) is not None
         self._gated = gated_fields.disabled(resource.kind, env.feature_gates) if is_built_in else []
@@ -148,7 +151,7 @@ class Registry:
     def fenced(self, fence: Fence) -> Registry:
         """Return a registry whose writes are rejected once the leader's term has ended."""
         registry = copy.copy(self)
-        registry._store = cast(Store, FencedStore(self._env.store, fence))
+        registry._store = cast(Store, self._env.fenced(self._env.store, fence))
         return registry
 
     def now_s(self) -> float:
@@ -176,7 +179,7 @@ class Registry:
                 found = await self._read(namespace, name)
                 [data] = await self.form.load([found.stored])
                 return self.cache.shown(key, data, found.revision)
-        elif resource_version != "0":
+        elif resource_version != "0" or self._env.feed.revision == 0:
             await self._env.feed.reach(int(resource_version))
         entry = self.cache.get(key)
         if entry is None:

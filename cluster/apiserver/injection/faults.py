@@ -73,6 +73,11 @@ class Fault:
     def __init__(self, rule: Rule, context: Context, observed: Evidence) -> None:
         self._rule, self._context, self._observed = rule, context, observed
         self._revision = rule.revision or context.feed.revision
+        self._aux_revisions = {
+            served.resource: served.progress.revision
+            for served in context.catalogue.served.values()
+            if served.registry.is_auxiliary
+        }
         self._held: list[Session] = []
         self._writes = 0
         self._stopped = False
@@ -159,7 +164,8 @@ class Fault:
         """Serve an old revision for lists with resourceVersion=0. Other lists must be current."""
         query = call.request.query
         if query.get("resourceVersion") == ["0"] and not query.get("continue"):
-            query["resourceVersion"] = [str(self._revision)]
+            revision = self._aux_revisions.get(call.served.resource, self._revision)
+            query["resourceVersion"] = [str(revision)]
             query["resourceVersionMatch"] = [EXACT]
             self._observed["lists served from an old state"] += 1
 

@@ -195,6 +195,7 @@ def _settings(options: UpOptions) -> dict[str, Any]:
     pods, services = ranges.wanted(*given, room, pod_networks=networks)
     return {
         "members": options.members,
+        "aux_store": sorted(set(options.aux_store)),
         "nodes": nodes,
         "each_machine": each_machine,
         "mounts": [asdict(mount) for mount in options.mounts],

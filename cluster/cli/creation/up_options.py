@@ -18,6 +18,7 @@ class UpOptions:
     """The options that come from the command line, the environment or --config."""
     name: str
     members: int
+    aux_store: Sequence[str]
     nodes: int | Literal["auto"]
     node_labels: Sequence[Label]
     node_taints: Sequence[Taint]

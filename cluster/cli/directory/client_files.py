@@ -8,6 +8,7 @@ from pathlib import Path
 from actors import files
 from cluster import compose
 from cluster.cli.directory import kubeconfig
+from cluster.compose.store_access import AUX, GROUPS
 
 
 def save(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
@@ -30,10 +31,11 @@ def _save_store_client(cluster: compose.ClusterSpec, plan: compose.Plan) -> None
 
 def save_members(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
     """Write the addresses of the store members."""
-    members = plan.layout.members
-    ports = compose.PEER_PORT, compose.CLIENT_PORT
-    places = {m.name: [compose.store_address(members, m, port) for port in ports] for m in members}
-    Path(cluster.path("store-members")).write_text(json.dumps(places), encoding="utf-8")
+    for group in GROUPS:
+        peers = plan.layout.addresses_of(group, group.peer_port)
+        clients = plan.layout.addresses_of(group, group.client_port)
+        if places := {name: [peers[name], clients[name]] for name in peers}:
+            Path(cluster.path(group.members_file)).write_text(json.dumps(places), encoding="utf-8")
 
 
 def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> None:
@@ -45,6 +47,8 @@ def _save_etcd_environment(cluster: compose.ClusterSpec, plan: compose.Plan) -> 
     }
     lines = [f"export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={','.join(plan.layout.etcd_urls)}"]
     lines += [f"export {name}={cluster.path('pki', file)}" for name, file in paths.items()]
+    if gateways := plan.layout.addresses_of(AUX, AUX.etcd_port).values():
+        lines.append(f"export AUX_STORE_ENDPOINTS={','.join(f'https://{g}' for g in gateways)}")
     Path(cluster.path("etcd.env")).write_text("\n".join(lines) + "\n", encoding="utf-8")
 
 

@@ -33,7 +33,8 @@ class Remembered:
 def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) -> None:
     """Record all hosts, including those without a node, since each holds cluster keys."""
     pins = {machine.pin for machine in found}
-    later = [each.machine for each in plan.layout.members if each.machine.pin not in pins]
+    members = *plan.layout.members, *plan.layout.aux_members
+    later = [*{m.machine.pin: m.machine for m in members if m.machine.pin not in pins}.values()]
     rows = [
         asdict(machine)
         | {
@@ -92,12 +93,12 @@ def return_to(known: Sequence[Remembered], live: Sequence[Machine]) -> list[Mach
 
 
 def check(plan: Plan) -> None:
-    """Raise CommandError if a majority of the store members are on unavailable hosts."""
-    members = plan.layout.members
-    away = [member.machine for member in members if member.machine.away]
-    if len(away) * 2 > len(members):
-        names = ", ".join(machine.host or machine.address for machine in away)
-        raise CommandError(
-            f"the Ray cluster does not have {names}, where most of this cluster's store is",
-            hint="start Ray there again (`ray start --address=...`), then `raykube start`",
-        )
+    """Raise CommandError if a majority of a store's members are on unavailable hosts."""
+    for members in (plan.layout.members, plan.layout.aux_members):
+        away = [member.machine for member in members if member.machine.away]
+        if len(away) * 2 > len(members):
+            names = ", ".join(machine.host or machine.address for machine in away)
+            raise CommandError(
+                f"the Ray cluster does not have {names}, where most of this cluster's store is",
+                hint="start Ray there again (`ray start --address=...`), then `raykube start`",
+            )

@@ -84,14 +84,16 @@ def problems(
     if disk_full or full:
         where = "this host" if disk_full else ", ".join(sorted(full))
         yield f"the disk of {where} is full", "free some space: components restart by themselves"
-    members = [entry for entry in picture.values() if entry["kind"] == "store"]
-    ready = sum(entry["ready"] for entry in members)
     if is_stale:
         hint = "it is restarting, or its host is lost and a standby will take over: try again"
         yield "the supervisor does not respond, so the state is unknown", hint
-    elif ready * 2 <= len(members):
-        text = f"the store is down: {ready} of {len(members)} members are ready"
-        yield text, "see `raykube store status` and `raykube logs store-0`"
+        return
+    for kind, name, option in (("store", "store", ""), ("aux-store", "auxiliary store", " --aux")):
+        members = [entry for entry in picture.values() if entry["kind"] == kind]
+        ready = sum(entry["ready"] for entry in members)
+        if ready * 2 <= len(members) and (members or kind == "store"):
+            text = f"the {name} is down: {ready} of {len(members)} members are ready"
+            yield text, f"see `raykube store status{option}` and `raykube logs {kind}-0`"
 
 
 def _outdated(entry: dict[str, Any], phase: str) -> dict[str, Any]:

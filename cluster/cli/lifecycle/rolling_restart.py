@@ -10,12 +10,12 @@ from actors import control, discovery
 from actors.errors import ActorError
 from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.lifecycle.startup import Deadline
-from cluster.compose import ClusterSpec, per_host
+from cluster.compose import ClusterSpec, per_host, store_access
 from cluster.compose.planning import PUBLISHED_PORTS, REGISTRY
 
 ORDER = (
-    "store", "api-server", "controller-manager", "scheduler", "fleet", "node", PUBLISHED_PORTS,
-    REGISTRY, *per_host.KINDS,
+    *store_access.KINDS, "api-server", "controller-manager", "scheduler", "fleet", "node",
+    PUBLISHED_PORTS, REGISTRY, *per_host.KINDS,
 )  # fmt: skip
 """Restart order: each component precedes the components that depend on it."""
 RESTART_S = 60.0

@@ -24,7 +24,7 @@ from cluster.compose import ClusterSpec
 
 FIXED = (
     "members", "runtime", "pod_networks", "max_nodes", "each_machine", "cluster_cidr",
-    "service_cluster_ip_range", "api_port",
+    "service_cluster_ip_range", "api_port", "aux_store",
 )  # fmt: skip
 """Fields that cannot change after the cluster is created."""
 _FIELDS = {

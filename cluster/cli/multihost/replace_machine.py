@@ -14,11 +14,11 @@ from cluster.cli.lifecycle import start, startup
 from cluster.cli.lifecycle.startup import Deadline
 from cluster.cli.progress import Progress
 from cluster.cli.store import store_relocation, store_replace
-from cluster.compose import ClusterSpec, per_host
+from cluster.compose import ClusterSpec, per_host, store_access
 
 REPLACED_S = 60.0
 """Timeout for replacing an actor, including the time that the running actor needs to stop."""
-SERVER, NODE, STORE = "api-server", "node", "store"
+SERVER, NODE, STORES = "api-server", "node", store_access.KINDS
 
 
 def run(name: str, machine: str, wait: float) -> None:
@@ -59,8 +59,8 @@ class Lost:
             if entry["phase"] == Phase.AWAY and entry["host"].partition("=")[2] == machine
         }
         return cls(
-            [name for name, kind in there.items() if kind == STORE],
-            [name for name, kind in there.items() if kind not in (STORE, NODE, *per_host.KINDS)],
+            [name for name, kind in there.items() if kind in STORES],
+            [name for name, kind in there.items() if kind not in (*STORES, NODE, *per_host.KINDS)],
             any(e["kind"] == SERVER and e["phase"] != Phase.AWAY for e in picture.values()),
         )
 
@@ -74,7 +74,7 @@ class Lost:
         If the only API server was lost, all of its clients restart to get its new address.
         """
         for actor in sorted(actors, key=lambda actor: actor.kind != SERVER):
-            if actor.name in self.others or not (self.servers_left or actor.kind == STORE):
+            if actor.name in self.others or not (self.servers_left or actor.kind in STORES):
                 yield actor
 
 

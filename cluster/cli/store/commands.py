@@ -13,6 +13,8 @@ import click
 from cluster.cli.errors import EXIT_CODES
 from cluster.cli.options import OUTPUT, Seconds, of_cluster, of_copy
 
+_AUX = click.option("--aux", is_flag=True, help="Show the auxiliary store (see `up --aux-store`).")
+
 
 def _run(module: str, verb: str, **options: Any) -> None:
     getattr(importlib.import_module(f"cluster.cli.store.store_{module}"), verb)(**options)
@@ -25,6 +27,7 @@ def store() -> None:
 
 @store.command("members")
 @of_copy
+@_AUX
 @OUTPUT
 def members(**options: Any) -> None:
     """List the members with their IDs, addresses and voting status."""
@@ -33,6 +36,7 @@ def members(**options: Any) -> None:
 
 @store.command("status")
 @of_copy
+@_AUX
 @OUTPUT
 def status(**options: Any) -> None:
     """Show each member's health, leader, term, revision, applied index and size."""
@@ -70,7 +74,8 @@ def replace_member(**options: Any) -> None:
 def snapshot(**options: Any) -> None:
     """Save all objects to FILE, in etcd's format (`etcdctl snapshot status FILE`).
 
-    One responding member is enough. Without a quorum the backup may lack the last writes.
+    One responding member is enough. Without a quorum the backup may lack the last writes. The
+    Events and Leases of an auxiliary store are not saved.
     """
     _run("backup", "snapshot", **options)
 

@@ -19,6 +19,7 @@ from cluster.cli.directory import clusters
 from cluster.cli.errors import EXISTS, USAGE, CommandError
 from cluster.compose import backups
 from cluster.compose.readdressing import RangeTooSmall, Readdressing
+from cluster.compose.store_access import MAIN
 from raftstore.backup.records import InvalidBackup
 from raftstore.backup.restoring import Edit, FolderInUse, Restored, restore
 from raftstore.errors import StoreError
@@ -29,9 +30,10 @@ CHUNK_BYTES = 16 << 20
 
 def snapshot(name: str, file: str) -> None:
     """Raises CommandError."""
+    cluster = clusters.load_copy(name)
     try:
         with _reported(file):
-            backup = asyncio.run(backups.take(clusters.load_copy(name).folder, file))
+            backup = asyncio.run(backups.take(cluster.folder, file))
     except StoreError as error:
         hint = f"see `raykube store status --name {name}`"
         raise CommandError(f"failed to save {file}: {error}", hint=hint) from error
@@ -39,6 +41,8 @@ def snapshot(name: str, file: str) -> None:
     click.echo(f"{file}: revision {saved.revision}, {saved.records} records, verified")
     if backup.keys_file:
         click.echo(f"{backup.keys_file}: the keys of its Secrets; protect it like a password")
+    if cluster.aux_store:
+        click.echo(f"the auxiliary store ({', '.join(cluster.aux_store)}) is not in the backup")
     if not backup.has_quorum:
         text = f"the store has no quorum: the backup of {backup.member} may lack the last writes"
         click.echo(f"warning: {text}", err=True)
@@ -63,8 +67,10 @@ def restore_cluster(
     cluster: compose.ClusterSpec, plan: compose.Plan, own: Machine, file: str
 ) -> None:
     """Fill the members' directories on their hosts. Raises CommandError, HostUnavailable."""
-    members = plan.layout.members
-    peers = {m.name: compose.store_address(members, m, compose.PEER_PORT) for m in members}
+    members, peers = plan.layout.members, plan.layout.addresses_of(MAIN, MAIN.peer_port)
+    if cluster.aux_store:
+        left_out = " and ".join(cluster.aux_store)
+        click.echo(f"warning: {left_out} are not restored into the auxiliary store", err=True)
     edit = Readdressing(cluster, plan.layout, plan.authority.certificate)
     with tempfile.TemporaryDirectory(dir=cluster.folder) as staging:
         _restore(file, {name: f"{staging}/{name}" for name in peers}, peers, edit=edit)

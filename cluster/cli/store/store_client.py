@@ -8,8 +8,9 @@ from typing import TypeVar
 
 from actors.seams import system_seams
 from cluster import compose
-from cluster.cli.errors import CommandError
+from cluster.cli.errors import USAGE, CommandError
 from cluster.compose import store_access
+from cluster.compose.store_access import AUX, MAIN, StoreGroup
 from raftstore.client import StoreClient
 from raftstore.errors import StoreError, UnknownOutcome
 
@@ -17,19 +18,28 @@ T = TypeVar("T")
 TIMEOUT_S = 10.0
 
 
-def run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
+def run(
+    cluster: compose.ClusterSpec,
+    work: Callable[[StoreClient], Awaitable[T]],
+    group: StoreGroup = MAIN,
+) -> T:
     """Run `work` with a started store client and return its result. Raises CommandError."""
-    hint = f"see `raykube store status --name {cluster.name}`"
+    if group is AUX and not cluster.aux_store:
+        hint = "`raykube up --aux-store events` creates a new cluster with one"
+        raise CommandError(f"cluster {cluster.name} has no auxiliary store", hint=hint, code=USAGE)
+    hint = f"see `raykube store status{' --aux' * (group is AUX)} --name {cluster.name}`"
     try:
-        return asyncio.run(_run(cluster, work))
+        return asyncio.run(_run(cluster, work, group))
     except UnknownOutcome as error:
         raise CommandError(f"the outcome of the request is unknown: {error}", hint=hint) from error
     except StoreError as error:
         raise CommandError(f"the store rejected the request: {error}", hint=hint) from error
 
 
-async def _run(cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
-    addresses = [*store_access.client_addresses(cluster.folder).values()]
+async def _run(
+    cluster: compose.ClusterSpec, work: Callable[[StoreClient], Awaitable[T]], group: StoreGroup
+) -> T:
+    addresses = [*store_access.client_addresses(cluster.folder, group).values()]
     client = StoreClient(addresses, store_access.certificates(cluster.folder), TIMEOUT_S)
     await client.start(system_seams())
     try:

@@ -12,6 +12,7 @@ from cluster.cli.directory import clusters
 from cluster.cli.errors import CommandError
 from cluster.cli.store import store_client
 from cluster.cli.tables import lines
+from cluster.compose.store_access import AUX, MAIN, group_of
 from raftstore.client import StoreClient
 from raftstore.types import Member
 
@@ -21,18 +22,20 @@ STATUS_COLUMNS = (
 )  # fmt: skip
 
 
-def show_members(name: str, output: str) -> None:
+def show_members(name: str, output: str, aux: bool = False) -> None:
     """Raises CommandError."""
-    known = store_client.run(clusters.load_copy(name), lambda client: client.member_list())
+    known = store_client.run(
+        clusters.load_copy(name), StoreClient.member_list, AUX if aux else MAIN
+    )
     if output == "json":
         click.echo(json.dumps([member._asdict() for member in known.members], indent=2))
         return
     click.echo(lines([MEMBER_COLUMNS, *map(_member_row, known.members)]))
 
 
-def show_status(name: str, output: str) -> None:
+def show_status(name: str, output: str, aux: bool = False) -> None:
     """Raises CommandError."""
-    found = store_client.run(clusters.load_copy(name), lambda client: client.status())
+    found = store_client.run(clusters.load_copy(name), StoreClient.status, AUX if aux else MAIN)
     if output == "json":
         click.echo(json.dumps([status._asdict() for status in found], indent=2))
         return
@@ -60,7 +63,7 @@ def move_leader(name: str, member: str) -> None:
         found = find((await client.member_list()).members, member)
         await client.move_leader(found.id)
 
-    store_client.run(clusters.load(name), move)
+    store_client.run(clusters.load(name), move, group_of(member))
     click.echo(f"{member} leads")
 
 

@@ -16,7 +16,7 @@ from cluster.cli.directory import client_files, clusters, host_records, key_file
 from cluster.cli.errors import CommandError
 from cluster.cli.lifecycle import startup, supervisors
 from cluster.cli.multihost import shared_hosts
-from cluster.compose import ClusterSpec
+from cluster.compose import ClusterSpec, store_access
 
 
 def is_away(cluster: ClusterSpec, member: str) -> bool:
@@ -62,7 +62,8 @@ def joined(cluster: ClusterSpec) -> Iterator[list[Machine]]:
 def _move(cluster: ClusterSpec, member: str, live: Sequence[Machine]) -> ActorSpec:
     known = host_records.recall(cluster.folder)
     used = host_records.return_to(known, live)
-    standing = [each for each in compose.layout(cluster, used).members if each.name != member]
+    members = compose.layout(cluster, used).members_of(store_access.group_of(member))
+    standing = [each for each in members if each.name != member]
     target = choose([each.machine for each in standing], live)
     cluster = replace(cluster, moved=cluster.moved | {member: target.pin})
     plan = planned(cluster, used, live, target)

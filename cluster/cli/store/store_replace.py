@@ -49,20 +49,21 @@ Configure = Callable[[dict[str, Any]], None]
 def replace_member(name: str, member: str, wait: float, if_foreign: bool = False) -> None:
     """Raises CommandError."""
     cluster = clusters.load(name)
-    places = store_access.places(cluster.folder)
+    places = store_access.all_places(cluster.folder)
     if member not in places:
         known = ", ".join(places)
         raise CommandError(f"the store has no member named {member}", hint=f"there are: {known}")
-    if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member])):
+    group = store_access.group_of(member)
+    if if_foreign and not store_client.run(cluster, partial(_is_foreign, places[member]), group):
         click.echo(f"{member} belongs to the store: there is nothing to replace")
         return
     progress = Progress()
     moved = None
     if store_relocation.is_away(cluster, member):
-        store_client.run(cluster, _check_majority)
+        store_client.run(cluster, _check_majority, group)
         with progress.step(f"Choosing another host for {member}"):
             moved = store_relocation.move(cluster, member)
-        places = store_access.places(cluster.folder)
+        places = store_access.all_places(cluster.folder)
         progress.say(f"   its address is now {places[member].peer}")
 
     def configure(settings: dict[str, Any]) -> None:
@@ -88,7 +89,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
         ).run()
 
     with files.locked(cluster.folder):  # The supervisor may be replacing it too.
-        replaced = store_client.run(cluster, work)
+        replaced = store_client.run(cluster, work, group)
         store_relocation.move_per_host_actors(clusters.load(name))
     if replaced:
         click.echo(f"{member} is in sync again and votes")

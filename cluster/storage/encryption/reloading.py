@@ -15,13 +15,17 @@ GRACE_S = 10.0
 """How long reads in progress can still use the plugins of the previous configuration."""
 
 
-def following(store: EncryptedStore, path: str, seams: Seams, interval_s: float) -> FollowedFile:
-    """Return the watcher that applies the file's changes to the store."""
+def following(
+    store: EncryptedStore, path: str, seams: Seams, interval_s: float, *others: EncryptedStore
+) -> FollowedFile:
+    """Return the watcher that applies the file's changes to stores that share their rules."""
 
     async def use(text: bytes) -> None:
         rules = config.parse(text, path, seams)
         await rules.start()
         before, store.rules = store.rules, rules
+        for other in others:
+            other.rules = rules
         if before.remote:
             try:
                 await seams.clock.sleep(GRACE_S)

@@ -106,6 +106,10 @@ ELSEWHERE = {
         "raykube stop",
         "raykube start",
     ],
+    "tests/behaviour/cluster/test_aux_store.py": [
+        "raykube up --aux-store events --aux-store leases",
+        "raykube store status --aux",
+    ],
     "tests/behaviour/cluster/test_store_repair.py": [
         "raykube kill store-0",
         "raykube store status",

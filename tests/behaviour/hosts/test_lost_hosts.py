@@ -143,6 +143,29 @@ def test_each_host_is_lost_for_good_while_a_scheduler_is_dead() -> None:
             assert not has_files(hosts, number)
 
 
+def test_the_auxiliary_store_is_whole_again_after_a_host_is_lost() -> None:
+    with quick(4, off=1, **NOTICED_SOON) as hosts:
+        head = at(hosts, 1)
+        head.up("--nodes=1", "--machine-grace-period=15s", "--aux-store=leases")
+        hosts.power_on(4)
+        leases = ("get", "leases", "-A", "-o", "jsonpath={.items[*].metadata.uid}")
+        before = head.kubectl(*leases).split()
+        hosts.power_off(3)
+        wipe(hosts, 3)
+        eventually(lambda: is_whole(head, 3), usual_s=240)
+
+        def voters() -> int:
+            members = json.loads(head.raykube("store", "members", "--aux", "-o", "json"))
+            return sum(not member["learner"] for member in members)
+
+        eventually(lambda: voters() == 3)
+        places = {number_of(e) for e in status(head).values() if e["kind"] == "aux-store"}
+        assert places == {1, 2, 4}
+        assert before
+        assert set(before) <= set(head.kubectl(*leases).split())
+        head.raykube("down", "--force")
+
+
 def start_new_ray(hosts: Hosts, head: int, other: int) -> None:
     """Follow the steps of docs/ray-cluster.md."""
     for number in (head, other):

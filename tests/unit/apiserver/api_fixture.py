@@ -111,8 +111,8 @@ def _name(common: str, groups: list[str]) -> x509.Name:
 class RunningApi:
     """A server in a thread. `kubectl(...)` runs the real one as a cluster administrator."""
 
-    def __init__(self, folder: Path, store: Any = None, **config: Any) -> None:
-        self.folder, self.config = folder, config
+    def __init__(self, folder: Path, store: Any = None, aux: Any = None, **config: Any) -> None:
+        self.folder, self.config, self.aux = folder, config, aux
         self.authority = Authority(folder)
         self._server_tls = self.authority.issue("kube-apiserver", server=True)
         self.admin = self.authority.issue("admin", ["system:masters"])
@@ -137,7 +137,7 @@ class RunningApi:
         self.call(self._start())
 
     async def _start(self) -> None:
-        self.server = ApiServer(self.store)
+        self.server = ApiServer(self.store, aux_store=self.aux)
         config = {
             "name": "api-0",
             "address": f"127.0.0.1:{self.port}",
