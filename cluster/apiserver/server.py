@@ -14,6 +14,7 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any, cast
 
+from actors import prometheus
 from actors import settings as component_settings
 from actors.component import Config, Health
 from actors.followed_file import FollowedFile
@@ -474,7 +475,7 @@ class ApiServer:
         if path == "/version":
             return Response(200, json_codec.encode(version()))
         if path == "/metrics":
-            return Response(200, self._metrics(), "text/plain; version=0.0.4; charset=utf-8")
+            return Response(200, self._metrics(), prometheus.CONTENT_TYPE)
         if not path:
             paths = [*self._discovery.paths, *OWN_PATHS, *zpages.PATHS]
             paths += ["/openapi/v2", "/openapi/v3", *openid.PATHS]

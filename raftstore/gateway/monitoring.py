@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from actors import process_metrics
+from actors import process_metrics, prometheus
 from raftstore.errors import Corrupt, NoLeader, StoreError
 from raftstore.gateway.calls import EtcdMethod
 from raftstore.gateway.core import LATEST_VERSION, Core
@@ -26,7 +26,7 @@ _CHECKS = {
     "/readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
 }
 _PROBES = _CHECKS | {f"{path}/{name}": (name,) for path, names in _CHECKS.items() for name in names}
-_PROMETHEUS = {"content-type": "text/plain; version=0.0.4; charset=utf-8"}
+_PROMETHEUS = {"content-type": prometheus.CONTENT_TYPE}
 
 
 class Monitoring:
@@ -126,7 +126,7 @@ class Monitoring:
             *_call_lines(self._methods),
             *process_metrics.lines(),
         ]
-        return HTTPStatus.OK, _PROMETHEUS, "\n".join([*lines, ""]).encode()
+        return HTTPStatus.OK, _PROMETHEUS, prometheus.page(lines).encode()
 
 
 def _member_lines(status: MemberStatus, is_learner: bool) -> Iterator[str]:
@@ -139,38 +139,36 @@ def _member_lines(status: MemberStatus, is_learner: bool) -> Iterator[str]:
         "etcd_mvcc_db_total_size_in_bytes": status.db_size_bytes,
         "etcd_mvcc_db_total_size_in_use_in_bytes": status.db_size_bytes,
         "etcd_debugging_mvcc_current_revision": status.revision,
-        f'etcd_server_id{{server_id="{status.member_id:x}"}}': 1,
-        f'etcd_server_version{{server_version="{LATEST_VERSION}"}}': 1,
-        f'etcd_cluster_version{{cluster_version="{CLUSTER_VERSION}"}}': 1,
     }
-    for series, value in gauges.items():
-        yield f"# TYPE {series.partition('{')[0]} gauge"
-        yield f"{series} {value:d}"
+    for name, value in gauges.items():
+        yield from prometheus.family(name, "gauge", [({}, value)])
+    for label, text in (
+        ("server_id", f"{status.member_id:x}"),
+        ("server_version", LATEST_VERSION),
+        ("cluster_version", CLUSTER_VERSION),
+    ):
+        yield from prometheus.family(f"etcd_{label}", "gauge", [({label: text}, 1)])
 
 
 def _client_lines(core: Core) -> Iterator[str]:
-    yield "# TYPE etcd_debugging_mvcc_watcher_total gauge"
-    yield f"etcd_debugging_mvcc_watcher_total {core.watches}"
-    yield "# TYPE etcd_server_client_requests_total counter"
-    for (version, kind), count in core.requests.items():
-        labels = f'client_api_version="{version.decode()}",type="{kind}"'
-        yield f"etcd_server_client_requests_total{{{labels}}} {count}"
+    yield from prometheus.family("etcd_debugging_mvcc_watcher_total", "gauge", [({}, core.watches)])
+    requests = [
+        ({"client_api_version": version.decode(), "type": kind}, count)
+        for (version, kind), count in core.requests.items()
+    ]
+    yield from prometheus.family("etcd_server_client_requests_total", "counter", requests)
 
 
 def _call_lines(methods: Mapping[str, EtcdMethod]) -> Iterator[str]:
-    labelled = {}
+    started, handled = [], []
     for path, method in methods.items():
         _, service, name = path.split("/")
-        labelled[f'grpc_method="{name}",grpc_service="{service}",grpc_type="{method.kind}"'] = (
-            method
-        )
-    yield "# TYPE grpc_server_started_total counter"
-    for labels, method in labelled.items():
-        yield f"grpc_server_started_total{{{labels}}} {method.started}"
-    yield "# TYPE grpc_server_handled_total counter"
-    for labels, method in labelled.items():
+        labels = {"grpc_method": name, "grpc_service": service, "grpc_type": method.kind}
+        started.append((labels, method.started))
         for code, count in ({StatusCode.OK: 0} | method.handled).items():
-            yield f'grpc_server_handled_total{{grpc_code="{_go_name(code)}",{labels}}} {count}'
+            handled.append(({"grpc_code": _go_name(code), **labels}, count))
+    yield from prometheus.family("grpc_server_started_total", "counter", started)
+    yield from prometheus.family("grpc_server_handled_total", "counter", handled)
 
 
 def _go_name(code: StatusCode) -> str:
