@@ -39,7 +39,7 @@ class Policy:
 
 
 @dataclass
-class Supervised:
+class SupervisionState:
     """The supervision state of one actor: its phase and its recent failures."""
 
     policy: Policy

@@ -21,7 +21,7 @@ from actors.errors import ActorError, MachineAway, NotFound
 from actors.injection import Evidence, Injection
 from actors.publishing import Publisher
 from actors.seams import Clock
-from actors.supervision import Phase, Policy, Supervised
+from actors.supervision import Phase, Policy, SupervisionState
 from actors.tasks import Tasks, end
 
 log = logging.getLogger(__name__)
@@ -71,7 +71,7 @@ class _Charge:
     """The supervisor's record of one actor."""
 
     spec: ActorSpec
-    state: Supervised
+    state: SupervisionState
     handle: ActorHandle | None = None
     health: Health = field(default_factory=lambda: Health(False, "not started"))
     facts: Mapping[str, Any] = field(default_factory=dict)
@@ -124,7 +124,7 @@ class Supervisor:
         self._unready = unready or (lambda _spec, _detail: None)
         self._stopping = False
         self._tasks = Tasks(clock)
-        self._charges = {spec.name: _Charge(spec, Supervised(self._policy)) for spec in specs}
+        self._charges = {spec.name: _Charge(spec, SupervisionState(self._policy)) for spec in specs}
 
     async def start(self) -> None:
         for charge in self._charges.values():
@@ -207,7 +207,7 @@ class Supervisor:
     def add(self, spec: ActorSpec) -> None:
         """Start another actor, unless one of that name exists."""
         if spec.name not in self._charges:
-            charge = self._charges[spec.name] = _Charge(spec, Supervised(self._policy))
+            charge = self._charges[spec.name] = _Charge(spec, SupervisionState(self._policy))
             self._look_after(charge)
 
     async def replace(self, spec: ActorSpec) -> None:

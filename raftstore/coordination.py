@@ -23,7 +23,7 @@ class NoLeader(StoreError):
     """The election has no leader."""
 
 
-class Found(NamedTuple):
+class LeaderResult(NamedTuple):
     """`kv` is the leader's key with its proclaimed value, or None if there is no leader."""
 
     revision: int
@@ -129,7 +129,7 @@ async def resign(store: Store, claim: Claim) -> int:
     return revision
 
 
-async def leader(store: Store, name: bytes) -> Found:
+async def leader(store: Store, name: bytes) -> LeaderResult:
     """Return the current leader of an election."""
     prefix = name + b"/"
     result = await store.execute(
@@ -141,10 +141,10 @@ async def leader(store: Store, name: bytes) -> Found:
             sort_order="ascend",
         )
     )
-    return Found(result.revision, result.kvs[0] if result.kvs else None)
+    return LeaderResult(result.revision, result.kvs[0] if result.kvs else None)
 
 
-async def observe(store: Store, name: bytes) -> AsyncGenerator[Found, None]:
+async def observe(store: Store, name: bytes) -> AsyncGenerator[LeaderResult, None]:
     """Yield the current leader, and then every change of the leader or its value."""
     prefix = name + b"/"
     while True:
@@ -165,13 +165,15 @@ async def _wait_put(store: Store, prefix: bytes, revision: int) -> None:
                 return
 
 
-async def _until_deleted(store: Store, key: bytes, revision: int) -> AsyncGenerator[Found, None]:
+async def _until_deleted(
+    store: Store, key: bytes, revision: int
+) -> AsyncGenerator[LeaderResult, None]:
     async with aclosing(store.watch(key, start_revision=revision + 1)) as batches:
         async for batch in batches:
             for event in batch.events:
                 if event.type == "delete":
                     return
-                yield Found(batch.revision, event.kv)
+                yield LeaderResult(batch.revision, event.kv)
 
 
 def prefix_end(prefix: bytes) -> bytes:

@@ -254,7 +254,7 @@ class RayHost:
 async def _look_for(pin: str) -> None:
     """Raise HostUnavailable if Ray's head is down, or MachineAway if the host is missing."""
     if not await ray_cluster.has_head():
-        raise HostUnavailable("Ray's head does not answer")
+        raise HostUnavailable("Ray's head does not respond")
     if pin and find(Machine.pinned(pin), await asyncio.to_thread(machines)) is None:
         raise MachineAway(f"{pin.partition('=')[2]} {AWAY}")
 
@@ -546,7 +546,9 @@ def follow(machine: Machine, function: str, *arguments: Any) -> Iterator[Any]:
     except RayTaskError as error:
         raise error.cause from error
     except RayError as error:
-        raise HostUnavailable(f"{machine.address} does not answer: {_first_line(error)}") from error
+        raise HostUnavailable(
+            f"{machine.address} does not respond: {_first_line(error)}"
+        ) from error
 
 
 def _answer(machine: Machine, call: Any) -> Any:
@@ -555,7 +557,7 @@ def _answer(machine: Machine, call: Any) -> Any:
     except RayTaskError as error:
         raise error.cause from error
     except (RayError, TimeoutError) as error:
-        text = f"{machine.address} does not answer: {_first_line(error)}"
+        text = f"{machine.address} does not respond: {_first_line(error)}"
         raise HostUnavailable(text) from error
 
 
@@ -580,7 +582,7 @@ def supervisor_place(cluster: str, timeout_s: float) -> tuple[Machine, str] | No
     try:
         place, folder = ray.get(handle.place.remote(), timeout=timeout_s)
     except (RayError, TimeoutError) as error:
-        text = f"the supervisor of cluster {cluster} does not answer: {_first_line(error)}"
+        text = f"the supervisor of cluster {cluster} does not respond: {_first_line(error)}"
         raise HostUnavailable(text) from error
     return next(each for each in machines() if each.node_id == place.node_id), folder
 

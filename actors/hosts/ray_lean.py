@@ -67,5 +67,5 @@ def _stubbed(argument: str) -> str:
 def _option(name: str, text: str) -> str:
     match = re.search(rf"--{name}=(\S+)", text)
     if match is None:
-        raise ValueError(f"this version of Ray gives its agents no --{name}: {text}")
+        raise ValueError(f"this version of Ray starts its agents without --{name}: {text}")
     return match[1]

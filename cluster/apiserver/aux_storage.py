@@ -36,7 +36,7 @@ class AuxStorage:
         self.holds_leases = FENCES in self._prefixes
         self.fenced = self._copies.fenced if self.holds_leases else FencedStore
         """Fences the writes to the main store."""
-        self.problem = "not asked yet"
+        self.problem = "not checked yet"
         """The result of the last probe."""
 
     def encrypt_like(self, main: EncryptedStore) -> EncryptedStore:

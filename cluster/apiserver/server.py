@@ -34,7 +34,7 @@ from cluster.apiserver import (
 from cluster.apiserver.admission import compose, selection
 from cluster.apiserver.admission.compose import AdmissionDependencies
 from cluster.apiserver.admission.plugins import default_plugins
-from cluster.apiserver.admission.registered import Registered
+from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.aggregation import authentication_info
 from cluster.apiserver.aggregation.aggregation import Aggregation
 from cluster.apiserver.app import App
@@ -121,7 +121,7 @@ class ApiServer:
         self._membership: Membership | None = None
         self._tasks = Tasks()
         self.address: str | None = None
-        self._store_problem = "not asked yet"
+        self._store_problem = "not checked yet"
         self.bootstrapped = False
         self._leaving = False
         self._has_joined = False
@@ -281,7 +281,7 @@ class ApiServer:
         self._impersonation, self._configured = secured.impersonation, secured.issuers
         self._certificates = secured.certificates
         classes = self._served["scheduling.k8s.io/v1/priorityclasses"].registry.cache
-        self._classes: Registered[dict[str, Any]] = Registered(classes, lambda obj: obj)
+        self._classes: PreparedObjects[dict[str, Any]] = PreparedObjects(classes, lambda obj: obj)
         usual = default_plugins(
             self._find_account,
             self._find_class,
@@ -567,7 +567,7 @@ async def _problem_of(feed: Feed) -> str:
         async with asyncio.timeout(PROBE_TIMEOUT_S):
             await feed.current_revision()
     except TimeoutError:
-        return "the store does not answer"
+        return "the store does not respond"
     except StoreError as error:
         return str(error) or type(error).__name__
     return ""

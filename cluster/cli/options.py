@@ -32,7 +32,7 @@ NAME = click.option(
 
 
 def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Return a decorator for commands that work on every host: see `host_selection.Need`."""
+    """Decorate a command that works on every host: see `host_selection.HostRequirement`."""
 
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(command)
@@ -41,7 +41,9 @@ def _routed(need: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
 
             name, paths = options["name"], _paths(options)
             if (
-                code := host_selection.route(name, ray_address, host_selection.Need[need], paths)
+                code := host_selection.route(
+                    name, ray_address, host_selection.HostRequirement[need], paths
+                )
             ) is not None:
                 sys.exit(code)
             command(**options)

@@ -31,23 +31,23 @@ def group_of(member: str) -> StoreGroup:
     return AUX if member.startswith(f"{AUX.kind}-") else MAIN
 
 
-class Place(NamedTuple):
+class MemberAddresses(NamedTuple):
     """A member's addresses for its peers and for clients."""
 
     peer: str
     client: str
 
 
-def places(folder: str, group: StoreGroup = MAIN) -> dict[str, Place]:
+def places(folder: str, group: StoreGroup = MAIN) -> dict[str, MemberAddresses]:
     """Return the addresses by member. The result is empty if there is no auxiliary store."""
     path = Path(folder, group.members_file)
     if group is AUX and not path.exists():
         return {}
     saved = json.loads(path.read_text(encoding="utf-8"))
-    return {name: Place(*addresses) for name, addresses in saved.items()}
+    return {name: MemberAddresses(*addresses) for name, addresses in saved.items()}
 
 
-def all_places(folder: str) -> dict[str, Place]:
+def all_places(folder: str) -> dict[str, MemberAddresses]:
     return places(folder) | places(folder, AUX)
 
 

@@ -110,7 +110,7 @@ class Elections:
             revision = await coordination.resign(view, _claim(request))
         return pb.HeaderOnly(header=self._core.header(revision))
 
-    def _leader_response(self, found: coordination.Found) -> Any:
+    def _leader_response(self, found: coordination.LeaderResult) -> Any:
         """Build the response for an election's leader. Raises NoLeader."""
         if found.kv is None:
             raise NoLeader("the election has no leader")

@@ -26,7 +26,7 @@ from raftstore.errors import (
     UserExists,
     UserNotFound,
 )
-from raftstore.mvcc.permissions import Need, covers
+from raftstore.mvcc.permissions import RequiredAccess, covers
 from raftstore.types import AuthStatus, Permission
 
 ROOT = "root"
@@ -83,7 +83,7 @@ class Auth:
 
     # ---- who may do what
 
-    def check(self, user: str, revision: int, needs: Iterable[Need]) -> None:
+    def check(self, user: str, revision: int, needs: Iterable[RequiredAccess]) -> None:
         """Raise AuthError unless `user` has all the required permissions.
 
         `revision` is the auth revision of the user's token. It is 0 without a token, and negative

@@ -13,48 +13,52 @@ from typing import Literal, NamedTuple
 from raftstore.types import ALL_FROM, Delete, Op, Permission, Put, Range, Txn
 
 
-class Need(NamedTuple):
+class RequiredAccess(NamedTuple):
     access: Literal["read", "write"]
     key: bytes
     range_end: bytes = b""
 
 
-def needs(op: Op, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[Need]:
+def needs(op: Op, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[RequiredAccess]:
     """Yield the required permissions. A put with a lease also needs the lease's other keys."""
     if isinstance(op, Range):
-        yield Need("read", op.key, op.range_end)
+        yield RequiredAccess("read", op.key, op.range_end)
     elif isinstance(op, Delete):
-        yield Need("write", op.key, op.range_end)
+        yield RequiredAccess("write", op.key, op.range_end)
         if op.prev_kv:
-            yield Need("read", op.key, op.range_end)
+            yield RequiredAccess("read", op.key, op.range_end)
     elif isinstance(op, Put):
         yield from _needs_of_put(op, lease_keys)
     else:
         yield from _needs_of_txn(op, lease_keys)
 
 
-def _needs_of_put(put: Put, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[Need]:
-    yield Need("write", put.key)
+def _needs_of_put(
+    put: Put, lease_keys: Callable[[int], Iterable[bytes]]
+) -> Iterator[RequiredAccess]:
+    yield RequiredAccess("write", put.key)
     if put.prev_kv:
-        yield Need("read", put.key)
+        yield RequiredAccess("read", put.key)
     if put.lease:
-        yield from (Need("write", key) for key in lease_keys(put.lease))
+        yield from (RequiredAccess("write", key) for key in lease_keys(put.lease))
 
 
-def _needs_of_txn(txn: Txn, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[Need]:
-    yield from (Need("read", compare.key, compare.range_end) for compare in txn.compare)
+def _needs_of_txn(
+    txn: Txn, lease_keys: Callable[[int], Iterable[bytes]]
+) -> Iterator[RequiredAccess]:
+    yield from (RequiredAccess("read", compare.key, compare.range_end) for compare in txn.compare)
     for op in (*txn.success, *txn.failure):
         yield from needs(op, lease_keys)
 
 
-def covers(permissions: Iterable[Permission], need: Need) -> bool:
+def covers(permissions: Iterable[Permission], need: RequiredAccess) -> bool:
     """Return whether the permissions together cover every required key."""
     spans = [_span(p) for p in permissions if p.kind in (need.access, "readwrite")]
     spans.sort(key=itemgetter(0))
     return _reaches(spans, need)
 
 
-def _reaches(spans: Sequence[tuple[bytes, bytes | None]], need: Need) -> bool:
+def _reaches(spans: Sequence[tuple[bytes, bytes | None]], need: RequiredAccess) -> bool:
     position, end = _span(Permission("read", need.key, need.range_end))
     for low, high in spans:
         if low > position:

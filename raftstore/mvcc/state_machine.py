@@ -15,7 +15,7 @@ from raftstore.mvcc import alarms, txn
 from raftstore.mvcc.alarms import Alarms
 from raftstore.mvcc.auth import Auth
 from raftstore.mvcc.leases import LeaseTable
-from raftstore.mvcc.permissions import Need, needs
+from raftstore.mvcc.permissions import RequiredAccess, needs
 from raftstore.mvcc.sessions import Sessions
 from raftstore.mvcc.store import MvccStore
 from raftstore.mvcc.txn import Plan, Transaction
@@ -132,7 +132,7 @@ class Machine:
             wanted = needs(wire.decode_op(inner), self.leases.keys)
             self.auth.check(user, revision, wanted)
         elif kind == Kind.LEASE_REVOKE:
-            deleted = (Need("write", key) for key in self.leases.keys(inner[1]))
+            deleted = (RequiredAccess("write", key) for key in self.leases.keys(inner[1]))
             self.auth.check(user, revision, deleted)
         permitted: Sequence[Any] = inner
         return permitted

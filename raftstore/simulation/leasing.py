@@ -11,7 +11,7 @@ from raftstore.client import StoreClient
 from raftstore.errors import LeaseNotFound, StoreError, Unavailable, UnknownOutcome
 from raftstore.types import Lease, Put
 from raftstore.verify.history import Call
-from raftstore.verify.leases import Asked, Held
+from raftstore.verify.leases import LeaseQuery, LeaseRecord
 
 
 class Leasing:
@@ -19,7 +19,7 @@ class Leasing:
 
     def __init__(self, now: Callable[[], float], calls: list[Call]) -> None:
         self._now, self._calls = now, calls
-        self.held: list[Held] = []
+        self.held: list[LeaseRecord] = []
         self.broken: list[str] = []
 
     async def run(self, number: int, client: StoreClient, randomness: Randomness) -> None:
@@ -37,7 +37,7 @@ class Leasing:
         ttl_s, granted_s = randomness.randint(1, 4), self._now()
         granted = await client.lease_grant(ttl_s)
         key = b"lease/%d" % len(self.held)
-        lease = Held(granted.id, ttl_s, key, granted_s)
+        lease = LeaseRecord(granted.id, ttl_s, key, granted_s)
         self.held.append(lease)
         await self._attach(number, client, lease)
         for _ in range(randomness.randint(0, 6)):
@@ -51,7 +51,7 @@ class Leasing:
             await asyncio.sleep(randomness.uniform(0.5, 1.5) * ttl_s)
             await self._ask(client, lease)
 
-    async def _attach(self, number: int, client: StoreClient, lease: Held) -> None:
+    async def _attach(self, number: int, client: StoreClient, lease: LeaseRecord) -> None:
         call = Call(number, Put(lease.key, lease.key, lease.id), self._now())
         self._calls.append(call)
         try:
@@ -65,22 +65,22 @@ class Leasing:
         finally:
             call.returned_s = self._now()
 
-    async def _keep(self, client: StoreClient, lease: Held) -> None:
+    async def _keep(self, client: StoreClient, lease: LeaseRecord) -> None:
         asked_s = self._now()
         try:
             found = await _or_none(client.lease_keep_alive(lease.id))
-            lease.kept.append(Asked(asked_s, self._now(), found))
+            lease.kept.append(LeaseQuery(asked_s, self._now(), found))
             if found is None:
                 raise LeaseNotFound(f"{lease.id}")
         finally:
             lease.touched_s = self._now()
 
-    async def _ask(self, client: StoreClient, lease: Held) -> None:
+    async def _ask(self, client: StoreClient, lease: LeaseRecord) -> None:
         asked_s = self._now()
         found = await _or_none(client.lease_time_to_live(lease.id))
-        lease.told.append(Asked(asked_s, self._now(), found))
+        lease.told.append(LeaseQuery(asked_s, self._now(), found))
 
-    async def _revoke(self, client: StoreClient, lease: Held) -> None:
+    async def _revoke(self, client: StoreClient, lease: LeaseRecord) -> None:
         lease.revoked_s = self._now()
         await client.lease_revoke(lease.id)
         lease.revocation_told_s = self._now()

@@ -206,7 +206,7 @@ def _progress(workload: Workload, healed_s: float) -> list[str]:
     return []
 
 
-def _stalled(watched: watches.Watched, simulation: _Simulation) -> list[str]:
+def _stalled(watched: watches.WatchRecord, simulation: _Simulation) -> list[str]:
     """Check that after healing, an established watch receives events or progress notifications."""
     applied = simulation.cluster.applied
     old_s = simulation.end_s - STALE_S

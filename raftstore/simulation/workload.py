@@ -12,7 +12,7 @@ from raftstore.errors import Compacted, KeyNotFound, StoreError, Unavailable, Un
 from raftstore.simulation.operations import KEYS, PREFIX, PREFIX_END, Operations
 from raftstore.types import EventType, HashKv, Op, Put, Range, Txn
 from raftstore.verify.history import Call
-from raftstore.verify.watches import Watched
+from raftstore.verify.watches import WatchRecord
 
 THINK_S = (0.0, 0.25)
 LEASES, LEASES_END = b"lease/", b"lease0"
@@ -24,8 +24,8 @@ class Workload:
     def __init__(self, now: Callable[[], float], think_s: tuple[float, float] = THINK_S) -> None:
         self._now, self._think_s = now, think_s
         self.calls: list[Call] = []
-        self.watches: list[Watched] = []
-        self.open_watches: dict[int, Watched] = {}
+        self.watches: list[WatchRecord] = []
+        self.open_watches: dict[int, WatchRecord] = {}
         self.compacted: list[int] = []
         self.hashes: list[tuple[str, HashKv]] = []
         self.broken: list[str] = []
@@ -83,7 +83,7 @@ class Workload:
             except Compacted:
                 last = 0
 
-    def _next_watch(self, randomness: Randomness, last: int) -> Watched:
+    def _next_watch(self, randomness: Randomness, last: int) -> WatchRecord:
         keys = [(PREFIX, PREFIX_END)] * 4 + [(KEYS[0], b""), (LEASES, LEASES_END), (b"\0", b"\0")]
         key, range_end = randomness.choice(keys)
         back = randomness.randint(11, 40)
@@ -92,9 +92,9 @@ class Workload:
         filters = randomness.choice(choices)
         prev_kv = randomness.random() < 0.7
         start = randomness.choice(starts)
-        return Watched(key, range_end, start, prev_kv, filters, self._now())
+        return WatchRecord(key, range_end, start, prev_kv, filters, self._now())
 
-    async def _follow(self, client: StoreClient, watched: Watched) -> None:
+    async def _follow(self, client: StoreClient, watched: WatchRecord) -> None:
         stream = client.watch(
             watched.key,
             watched.range_end,

@@ -18,7 +18,7 @@ LATE_S = 2.0
 RESOLUTION_S = 1e-3
 
 
-class Asked(NamedTuple):
+class LeaseQuery(NamedTuple):
     """One completed query about a lease. `found` is None if the lease was reported as missing."""
 
     invoked_s: float
@@ -27,7 +27,7 @@ class Asked(NamedTuple):
 
 
 @dataclass
-class Held:
+class LeaseRecord:
     """One lease with one key, which is deleted only when the lease expires or is revoked."""
 
     id: int
@@ -35,8 +35,8 @@ class Held:
     key: bytes
     granted_s: float
     """When the grant was requested."""
-    kept: list[Asked] = field(default_factory=list)
-    told: list[Asked] = field(default_factory=list)
+    kept: list[LeaseQuery] = field(default_factory=list)
+    told: list[LeaseQuery] = field(default_factory=list)
     touched_s: float = 0.0
     """When the last keep-alive finished, whatever its outcome."""
     revoked_s: float = float("inf")
@@ -46,7 +46,7 @@ class Held:
 
 
 def check(
-    held: Sequence[Held], applied: Applied, settled_s: float, end_s: float, max_drift: float
+    held: Sequence[LeaseRecord], applied: Applied, settled_s: float, end_s: float, max_drift: float
 ) -> list[str]:
     """Check all leases. No faults or leader changes occurred after `settled_s`."""
     gone = {e.kv.key: r for r, events in applied.events.items() for e in events if is_end(e)}
@@ -66,7 +66,7 @@ def is_end(event: Event) -> bool:
     return event.type == "delete"
 
 
-def _early(lease: Held, gone_s: float, slow: float) -> Iterator[str]:
+def _early(lease: LeaseRecord, gone_s: float, slow: float) -> Iterator[str]:
     asked_s = [k.invoked_s for k in lease.kept if k.found is not None]
     for moment_s in asked_s:
         if moment_s > gone_s:
@@ -81,7 +81,9 @@ def _early(lease: Held, gone_s: float, slow: float) -> Iterator[str]:
             yield f"reported as expired at {answer.returned_s:.3f} s, which is early: {lease}"
 
 
-def _late(lease: Held, gone_s: float, settled_s: float, end_s: float, slow: float) -> Iterator[str]:
+def _late(
+    lease: LeaseRecord, gone_s: float, settled_s: float, end_s: float, slow: float
+) -> Iterator[str]:
     due_s = max(settled_s, lease.touched_s, lease.granted_s) + lease.ttl_s * slow + LATE_S
     if gone_s > due_s and end_s > due_s:
         yield f"still there at {due_s:.3f} s (gone at {gone_s:.3f} s): {lease}"
@@ -89,7 +91,7 @@ def _late(lease: Held, gone_s: float, settled_s: float, end_s: float, slow: floa
         yield f"revoked, but there until {gone_s:.3f} s: {lease}"
 
 
-def _untrue(lease: Held, gone_s: float, slow: float) -> Iterator[str]:
+def _untrue(lease: LeaseRecord, gone_s: float, slow: float) -> Iterator[str]:
     """Check the reported TTLs, which are rounded down to whole seconds as in etcd."""
     for answer in lease.told:
         found = answer.found

@@ -11,7 +11,7 @@ from raftstore.verify.model import affects
 
 
 @dataclass
-class Watched:
+class WatchRecord:
     """One watch's request and the batches that it received.
 
     With `start` 0, the watch starts after its first batch. Without `prev_kv`, events must not have
@@ -35,7 +35,7 @@ class Watched:
         return event.type not in self.filters and affects(event.kv.key, self.key, self.range_end)
 
 
-def check(watched: Watched, applied: Applied, compacted_revision: int) -> list[str]:
+def check(watched: WatchRecord, applied: Applied, compacted_revision: int) -> list[str]:
     """Check one watch. Events up to `compacted_revision` may lack their previous version."""
     batches = watched.batches
     if not batches:
@@ -54,7 +54,7 @@ def check(watched: Watched, applied: Applied, compacted_revision: int) -> list[s
     return problems
 
 
-def check_current(watched: Watched, revision: int) -> list[str]:
+def check_current(watched: WatchRecord, revision: int) -> list[str]:
     """Check that a watch of a store without faults has reached a recent revision."""
     if watched.last >= revision:
         return []
@@ -73,7 +73,7 @@ def _order(batches: Sequence[WatchBatch]) -> list[str]:
 
 
 def _expected(
-    watched: Watched, start: int, applied: Applied
+    watched: WatchRecord, start: int, applied: Applied
 ) -> list[tuple[int, Event, KeyValue | None]]:
     found, current = [], dict[bytes, KeyValue]()
     for revision in sorted(applied.events):

@@ -44,6 +44,7 @@ def test_a_function_of_the_client_takes_its_arguments_in_the_order_that_they_had
 @pytest.mark.parametrize(
     "name",
     [
+        "actors.hosts.ray_process:Place",  # Running actors return it in a pickle.
         "actors.ports:reserve",
         "cluster.apiserver.server:ApiServer",
         "cluster.cli.leaving:elsewhere",

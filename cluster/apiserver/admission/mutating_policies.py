@@ -11,7 +11,7 @@ from cluster.apiserver.admission import evaluation, matching, policies, reinvoca
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import POLICY_BUDGET, Evaluation, Expression
 from cluster.apiserver.admission.policies import AnyPolicy, Binding, Misconfigured, Parts
-from cluster.apiserver.admission.registered import Registered
+from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.admission.versions import ConvertedWrite
 from cluster.machinery import apply, status
 from cluster.machinery.apply import Writer
@@ -94,8 +94,8 @@ class MutatingPolicies:
     """The mutating plugin."""
 
     def __init__(self, parts: Parts, served: Served) -> None:
-        self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policy))
-        self._bindings = Registered(parts.bindings, policies.binding)
+        self._policies = PreparedObjects(parts.policies, partial(policies.LazyPolicy, policy))
+        self._bindings = PreparedObjects(parts.bindings, policies.binding)
         self._authorizer, self._versions = parts.authorizer, parts.versions
         self._parameters, self._served = parts.parameters, served
 

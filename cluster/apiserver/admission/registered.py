@@ -13,7 +13,7 @@ from cluster.storage.entry import Entry
 T = TypeVar("T")
 
 
-class Registered(Generic[T]):
+class PreparedObjects(Generic[T]):
     """The objects of a cache, each converted by `prepare` and sorted by name.
 
     All API servers watch the same store, so they agree as soon as their caches do.

@@ -11,7 +11,7 @@ from cluster.apiserver.admission import matching, policies
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import POLICY_BUDGET, Evaluation
 from cluster.apiserver.admission.policies import Binding, Misconfigured, Parts, Policy
-from cluster.apiserver.admission.registered import Registered
+from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.machinery import status
 from cluster.machinery.cel import CelError, CostExceeded, Meter
 from cluster.machinery.codec import json_codec
@@ -51,8 +51,10 @@ class ValidatingPolicies:
     """The validating plugin."""
 
     def __init__(self, parts: Parts) -> None:
-        self._policies = Registered(parts.policies, partial(policies.LazyPolicy, policies.policy))
-        self._bindings = Registered(parts.bindings, policies.binding)
+        self._policies = PreparedObjects(
+            parts.policies, partial(policies.LazyPolicy, policies.policy)
+        )
+        self._bindings = PreparedObjects(parts.bindings, policies.binding)
         self._authorizer, self._parameters = parts.authorizer, parts.parameters
         self._versions = parts.versions
 

@@ -15,7 +15,7 @@ from cluster.apiserver.admission.admission_review import AdmissionResponse, Inva
 from cluster.apiserver.admission.chain import Review
 from cluster.apiserver.admission.evaluation import Conditions, Evaluation
 from cluster.apiserver.admission.matching import Matcher
-from cluster.apiserver.admission.registered import Registered
+from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.admission.reinvocation import ReinvocationState
 from cluster.apiserver.admission.versions import CONVERTED, ConvertedWrite, Versions
 from cluster.apiserver.authz.attributes import Authorizer
@@ -168,7 +168,7 @@ class ValidatingWebhooks:
     """Calls all matching webhooks concurrently, and reports the first denial in order."""
 
     def __init__(self, cache: ResourceCache, parts: Parts) -> None:
-        self._registered = Registered(cache, hooks)
+        self._registered = PreparedObjects(cache, hooks)
         self._caller = Caller(parts)
 
     async def __call__(self, review: Review) -> None:
@@ -194,7 +194,7 @@ class MutatingWebhooks:
     """Calls the matching webhooks in order, each with the result of the previous one."""
 
     def __init__(self, cache: ResourceCache, parts: Parts) -> None:
-        self._registered = Registered(cache, hooks)
+        self._registered = PreparedObjects(cache, hooks)
         self._caller, self._parts = Caller(parts), parts
 
     async def __call__(self, review: Review) -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from actors.seams import Seams
-from cluster.apiserver.admission.registered import Registered
+from cluster.apiserver.admission.registered import PreparedObjects
 from cluster.apiserver.definitions.forms import Converter, VersionForm
 from cluster.apiserver.served_resource import ServedResource
 from cluster.apiserver.webhooks import WebhookClient
@@ -43,9 +43,9 @@ class Parts:
     cache: ResourceCache
 
     @cached_property
-    def definitions(self) -> Registered[Object]:
+    def definitions(self) -> PreparedObjects[Object]:
         """Each revision is decoded once and shared, so callers must not modify the objects."""
-        return Registered(self.cache, lambda crd: crd)
+        return PreparedObjects(self.cache, lambda crd: crd)
 
 
 @dataclass(frozen=True)

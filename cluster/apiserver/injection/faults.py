@@ -172,7 +172,7 @@ class Fault:
 
 def _error(rule: Rule) -> ApiError:
     details = {"retryAfterSeconds": rule.retry_after_s} if rule.retry_after_s else None
-    text = "the request was refused by a fault that was asked for"
+    text = "the request was rejected by an injected fault"
     return status.failure(rule.code, rules.REASONS[rule.code], text, details)
 
 

@@ -17,7 +17,7 @@ _FILE, _FORMER_FILE = "machines.json", "node-machines"
 
 
 @dataclass(frozen=True)
-class Remembered:
+class HostRecord:
     """A recorded host.
 
     `here` means that `raykube up` ran on this host, which holds the cluster directory. `came_later`
@@ -47,7 +47,7 @@ def remember(folder: str, plan: Plan, found: Sequence[Machine], own: Machine) ->
     files.replace_json(Path(folder, _FILE), rows)
 
 
-def recall(folder: str) -> list[Remembered]:
+def recall(folder: str) -> list[HostRecord]:
     """Return the recorded hosts. The list is empty if the cluster never recorded any."""
     try:
         rows = json.loads(Path(folder, _FILE).read_text(encoding="utf-8"))
@@ -58,30 +58,30 @@ def recall(folder: str) -> list[Remembered]:
 
 def _remembered(
     *, nodes: Sequence[str], here: bool, came_later: bool = False, **machine: Any
-) -> Remembered:
-    return Remembered(Machine(**machine), tuple(nodes), here, came_later)
+) -> HostRecord:
+    return HostRecord(Machine(**machine), tuple(nodes), here, came_later)
 
 
-def of_added(folder: str) -> list[Remembered]:
+def of_added(folder: str) -> list[HostRecord]:
     """Return the hosts of nodes that were added at runtime. Ray may have terminated them since."""
     first = {name for each in recall(folder) for name in each.nodes}
     nodes = [s for s in added.read(folder) if s.kind == "node" and s.name not in first]
-    return [Remembered(Machine.pinned(spec.host), (spec.name,), here=False) for spec in nodes]
+    return [HostRecord(Machine.pinned(spec.host), (spec.name,), here=False) for spec in nodes]
 
 
-def _recall_former(folder: str) -> list[Remembered]:
+def _recall_former(folder: str) -> list[HostRecord]:
     """Read the format of raykube 0.1.0: nodes by their host's label, with "" for the local host."""
     try:
         found = json.loads(Path(folder, _FORMER_FILE).read_text(encoding="utf-8"))
     except FileNotFoundError:
         return []
     return [
-        Remembered(Machine.pinned(label), tuple(nodes), here=not label)
+        HostRecord(Machine.pinned(label), tuple(nodes), here=not label)
         for label, nodes in found.items()
     ]
 
 
-def return_to(known: Sequence[Remembered], live: Sequence[Machine]) -> list[Machine]:
+def return_to(known: Sequence[HostRecord], live: Sequence[Machine]) -> list[Machine]:
     """Return the hosts for a cluster restart, so that store members find their disks again.
 
     A host that is missing from the Ray cluster is marked `away`.

@@ -22,10 +22,10 @@ def remarks(cluster: ClusterSpec, picture: Mapping[str, Any]) -> Iterator[str]:
     path = Path(cluster.path(_FILE))
     if path.exists() and not state.accepts(head := path.read_text(encoding="utf-8")):
         yield (
-            f"Ray's head at {head} does not answer. What runs goes on for 60 s, or as long as "
+            f"Ray's head at {head} does not respond. Components keep running for 60 s, or for "
             "RAY_gcs_rpc_server_reconnect_timeout_s if set, but are not restarted if they exit.\n"
-            "  start the head with its data again (`ray start --head`); else, when Ray runs on all "
-            "machines again, `raykube start`"
+            "  start the head with its data again (`ray start --head`); otherwise run "
+            "`raykube start` once Ray runs on all hosts again"
         )
     yield from away(picture)
 

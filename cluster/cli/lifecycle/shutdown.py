@@ -14,7 +14,7 @@ from actors.hosts import ray_head
 from actors.placement import Machine
 from cluster.cli import timeouts
 from cluster.cli.directory import host_records
-from cluster.cli.directory.host_records import Remembered
+from cluster.cli.directory.host_records import HostRecord
 from cluster.cli.errors import CommandError
 from cluster.cli.lifecycle import host_cleanup, startup
 from cluster.compose import ClusterSpec, copies
@@ -74,8 +74,8 @@ def _release_reservations(cluster: ClusterSpec) -> None:
 
 
 def _end_elsewhere(
-    cluster: ClusterSpec, address: str, known: Sequence[Remembered], end_pods: EndPods, force: bool
-) -> list[Remembered]:
+    cluster: ClusterSpec, address: str, known: Sequence[HostRecord], end_pods: EndPods, force: bool
+) -> list[HostRecord]:
     """Stop the cluster on the other hosts, and return the hosts that were unreachable."""
     from actors.hosts import ray as ray_host
 
@@ -103,7 +103,7 @@ def _end_elsewhere(
 
 
 def _end_on(
-    cluster: ClusterSpec, known: Remembered, live: Sequence[Machine], end_pods: EndPods, force: bool
+    cluster: ClusterSpec, known: HostRecord, live: Sequence[Machine], end_pods: EndPods, force: bool
 ) -> bool:
     from actors.hosts import ray as ray_host
 
@@ -127,7 +127,7 @@ def _end_on(
     return True
 
 
-def _unreachable(cluster: ClusterSpec, missing: Sequence[Remembered]) -> CommandError:
+def _unreachable(cluster: ClusterSpec, missing: Sequence[HostRecord]) -> CommandError:
     names = ", ".join(each.machine.host or each.machine.address for each in missing)
     return CommandError(
         f"{names} cannot be reached: pods and keys of cluster {cluster.name} may still be there",

@@ -39,7 +39,9 @@ _FIELDS = {
 
 def run(name: str, wait: float, ray_address: str, quiet: bool) -> None:
     """Start the cluster unless it is already running. Raises CommandError."""
-    if (code := host_selection.route(name, ray_address, host_selection.Need.START, {})) is not None:
+    if (
+        code := host_selection.route(name, ray_address, host_selection.HostRequirement.START, {})
+    ) is not None:
         sys.exit(code)
     cluster, progress = clusters.load(name), Progress(quiet=quiet)
     if state.of(cluster) is state.State.STOPPED:
@@ -85,11 +87,11 @@ def changed(cluster: ClusterSpec, wanted: Mapping[str, Any]) -> ClusterSpec:
 
 
 def _refusal(cluster: ClusterSpec, field: str, value: Any) -> CommandError:
-    text = f"cluster {cluster.name} was made with {field}={getattr(cluster, field)}, not {value}"
+    text = f"cluster {cluster.name} was created with {field}={getattr(cluster, field)}, not {value}"
     if field == "each_machine":
-        text = f"cluster {cluster.name} was made with{'out' * value} --nodes auto"
+        text = f"cluster {cluster.name} was created with{'out' * value} --nodes auto"
     hint = (
-        f"`raykube start --name {cluster.name}` starts it as it is; another --name makes a new one"
+        f"`raykube start --name {cluster.name}` starts it as is; another --name creates a new one"
     )
     if field == "nodes":
         hint = f"`raykube start --name {cluster.name}`, then `raykube nodes remove NODE`"

@@ -29,7 +29,7 @@ _RECOVERY = (
 )
 
 
-class Need(Enum):
+class HostRequirement(Enum):
     """What a command needs from the host on which it runs."""
 
     SUPERVISOR = auto()
@@ -46,14 +46,16 @@ class _Target(NamedTuple):
     is_here: bool
 
 
-def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) -> int | None:
+def route(
+    name: str, ray_address: str, need: HostRequirement, paths: Mapping[str, bool]
+) -> int | None:
     """Run the command on another host and return its exit code, or return None to run it here.
 
     `paths`: see `forwarding.forward`. Raises CommandError.
     """
     folder = str(clusters.folder(name))
     is_forwarded = os.environ.pop(forwarding.FORWARDED, None) is not None
-    is_directed = bool(ray_address) and need is not Need.START
+    is_directed = bool(ray_address) and need is not HostRequirement.START
     if not is_forwarded and not runs_here(folder, need, is_directed=is_directed):
         try:
             target = _search(name, ray_address, need)
@@ -62,8 +64,10 @@ def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) ->
                 raise _failure(error) from error
         else:
             if not target.is_here:
-                return forwarding.forward(target.host, target.folder, paths, need is Need.START)
-    if need in (Need.START, Need.END) and copies.best(folder) != folder:
+                return forwarding.forward(
+                    target.host, target.folder, paths, need is HostRequirement.START
+                )
+    if need in (HostRequirement.START, HostRequirement.END) and copies.best(folder) != folder:
         _promote(folder)
     return None
 
@@ -71,10 +75,10 @@ def route(name: str, ray_address: str, need: Need, paths: Mapping[str, bool]) ->
 def check_is_newest(name: str, ray_address: str) -> None:
     """Raise CommandError if another host has taken over a cluster that looks stopped here."""
     folder = str(clusters.folder(name))
-    if runs_here(folder, Need.START, is_directed=False):
+    if runs_here(folder, HostRequirement.START, is_directed=False):
         return
     try:
-        target = _search(name, ray_address, Need.START)
+        target = _search(name, ray_address, HostRequirement.START)
     except ActorError as error:
         raise _failure(error) from error
     if not target.is_here or copies.best(folder) != folder:
@@ -87,29 +91,29 @@ def _failure(error: ActorError) -> CommandError:
     return CommandError(str(error), hint="" if isinstance(error, JoinRefused) else _RECOVERY)
 
 
-def runs_here(folder: str, need: Need, *, is_directed: bool) -> bool:
+def runs_here(folder: str, need: HostRequirement, *, is_directed: bool) -> bool:
     """Decide from local files alone. `is_directed`: the user has given --ray-address."""
     if copies.is_primary(folder):
         if is_directed and copies.offer(folder) is None:
             return False  # The local cluster of this name has a private Ray head.
         may_have_moved = Path(folder, copies.PLAN).exists() and len(host_records.recall(folder)) > 1
         return not may_have_moved or control.is_served(folder)
-    if need is Need.COPY and copies.is_maintained(folder):
+    if need is HostRequirement.COPY and copies.is_maintained(folder):
         return True
     return not (is_directed or copies.has_replica(folder) or Path(folder, HOME).exists())
 
 
-def _works_without_ray(folder: str, need: Need) -> bool:
-    if need is Need.START or copies.offer(folder) is None:
+def _works_without_ray(folder: str, need: HostRequirement) -> bool:
+    if need is HostRequirement.START or copies.offer(folder) is None:
         return False  # A start needs the newest copy, which another host may have.
-    return copies.is_primary(folder) or need is not Need.SUPERVISOR
+    return copies.is_primary(folder) or need is not HostRequirement.SUPERVISOR
 
 
-def _search(name: str, ray_address: str, need: Need) -> _Target:
+def _search(name: str, ray_address: str, need: HostRequirement) -> _Target:
     return timeouts.within(FIND_S, "the search in Ray", lambda: _find(name, ray_address, need))
 
 
-def _find(name: str, ray_address: str, need: Need) -> _Target:
+def _find(name: str, ray_address: str, need: HostRequirement) -> _Target:
     """Stay connected to Ray if the target is another host. Raises ActorError, CommandError."""
     from actors.hosts import ray as ray_host
 
@@ -145,29 +149,29 @@ def _connect(name: str, ray_address: str) -> None:
     return ray_host.connect(ray_address or "auto", name)
 
 
-def _supervisor(name: str, need: Need) -> tuple[Machine, str] | None:
+def _supervisor(name: str, need: HostRequirement) -> tuple[Machine, str] | None:
     from actors.hosts import ray as ray_host
 
     try:
         return ray_host.supervisor_place(name, SUPERVISOR_S)
     except HostUnavailable as error:
-        if need in (Need.COPY, Need.END):
+        if need in (HostRequirement.COPY, HostRequirement.END):
             return None
         hint = "if its host is lost, a standby takes over within about two minutes: try again then"
         raise CommandError(str(error), hint=hint) from error
 
 
-def _holder(name: str, live: list[Machine], own: Machine, need: Need) -> Machine:
+def _holder(name: str, live: list[Machine], own: Machine, need: HostRequirement) -> Machine:
     """Return the host with the newest copy of a cluster whose supervisor does not respond."""
     folder = str(clusters.folder(name))
     hosts = supervisors.hosts_of(folder, live)
-    found = supervisors.newest_copy(folder, hosts, own, complete=need is Need.START)
+    found = supervisors.newest_copy(folder, hosts, own, complete=need is HostRequirement.START)
     if found is None:
         text = f"no cluster named {name} runs in this Ray cluster, and no live host has its files"
         hint = "start Ray on its hosts, or restore a backup: `raykube up --restore FILE`"
         raise CommandError(text, hint=hint, code=NO_CLUSTER)
     host, _, is_primary = found
-    if need is Need.SUPERVISOR and not is_primary:
+    if need is HostRequirement.SUPERVISOR and not is_primary:
         hint = "`raykube status` shows whether it is stopped; `raykube start` starts it"
         raise CommandError(f"cluster {name} has no supervisor", hint=hint)
     return host

@@ -24,7 +24,7 @@ SERVER, NODE, STORES = "api-server", "node", store_access.KINDS
 def run(name: str, machine: str, wait: float) -> None:
     """Move a lost host's components, except nodes, which are tied to it. Raises CommandError."""
     cluster, deadline, progress = clusters.load(name), Deadline(wait), Progress()
-    lost = Lost.of(cluster, machine)
+    lost = LostComponents.of(cluster, machine)
     if not lost.names:
         hint = "`raykube status` lists unavailable hosts and their components"
         raise CommandError(f"no part of cluster {name} was on {machine}, or it is back", hint=hint)
@@ -39,7 +39,7 @@ def run(name: str, machine: str, wait: float) -> None:
 
 
 @dataclass(frozen=True)
-class Lost:
+class LostComponents:
     """The components of a lost host.
 
     `members` are store members and `others` are stateless components. `servers_left` is whether an
@@ -51,7 +51,7 @@ class Lost:
     servers_left: bool
 
     @classmethod
-    def of(cls, cluster: ClusterSpec, machine: str) -> Lost:
+    def of(cls, cluster: ClusterSpec, machine: str) -> LostComponents:
         picture = discovery.read(cluster.folder)
         there = {
             name: entry["kind"]
@@ -78,7 +78,7 @@ class Lost:
                 yield actor
 
 
-def _move(cluster: ClusterSpec, lost: Lost) -> None:
+def _move(cluster: ClusterSpec, lost: LostComponents) -> None:
     with store_relocation.joined(cluster) as live:
         used = host_records.return_to(host_records.recall(cluster.folder), live)
         plan = store_relocation.planned(cluster, used, live)

@@ -26,7 +26,7 @@ from cluster.cli.errors import NOT_READY, CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.store import store_client, store_relocation
 from cluster.compose import store_access
-from cluster.compose.store_access import Place
+from cluster.compose.store_access import MemberAddresses
 from raftstore.client import StoreClient
 from raftstore.errors import (
     LearnerNotReady,
@@ -100,7 +100,7 @@ def replace_member(name: str, member: str, wait: float, if_foreign: bool = False
         click.echo(f"{member} is healthy ({said or 'it answers'}): there is nothing to replace")
 
 
-async def _is_foreign(place: Place, client: StoreClient) -> bool:
+async def _is_foreign(place: MemberAddresses, client: StoreClient) -> bool:
     """Return whether the member responds with an id that a quorum of the store does not know."""
     known = {member.id for member in (await client.member_list()).members}
     async with client.member(place.client) as member:
@@ -134,7 +134,7 @@ class Replacement:
 
     client: StoreClient
     name: str
-    place: Place
+    place: MemberAddresses
     configure: Configure
     progress: Progress
     wait_s: float

@@ -38,11 +38,11 @@ INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 
 def check(raw: Raw, path: str, errors: ErrorList) -> None:
     """Append every reason to reject the schema. `path` is the path of the schema itself."""
-    _node(raw, path, errors, _Place(root=True, level="root"))
+    _node(raw, path, errors, _NodeContext(root=True, level="root"))
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _NodeContext:
     """The context of a schema node.
 
     It records the wording for a missing type, the depth, whether the node describes a resource's
@@ -55,10 +55,10 @@ class _Place:
     inside_meta: bool = False
     no_defaults: str = ""
 
-    def below(self, level: str, **changes: Any) -> _Place:
+    def below(self, level: str, **changes: Any) -> _NodeContext:
         return replace(self, level=level, root=False, depth=self.depth + 1, **changes)
 
-    def property(self, raw: Raw, name: str) -> _Place:
+    def property(self, raw: Raw, name: str) -> _NodeContext:
         """Return the context of a property of the object that `raw` describes."""
         resource = self.root or raw.get("x-kubernetes-embedded-resource")
         if not resource or name not in ROOT_FIELDS:
@@ -66,7 +66,7 @@ class _Place:
         reason = f"in top-level {name}" if self.root else self.no_defaults
         return self.below("object fields", inside_meta=True, no_defaults=reason)
 
-    def value(self) -> _Place:
+    def value(self) -> _NodeContext:
         """Return the context of a map's values. Inside metadata, they cannot have defaults."""
         if not self.inside_meta:
             return self.below("object fields")
@@ -74,7 +74,7 @@ class _Place:
         return self.below("object fields", no_defaults=reason)
 
 
-def _node(raw: Any, path: str, errors: ErrorList, place: _Place) -> None:
+def _node(raw: Any, path: str, errors: ErrorList, place: _NodeContext) -> None:
     if not isinstance(raw, Mapping):
         errors.invalid(path, raw, "must be a schema object")
         return
@@ -109,7 +109,7 @@ def _keywords(raw: Raw, path: str, errors: ErrorList) -> None:
             errors.invalid(f"{path}.pattern", raw["pattern"], text)
 
 
-def _type(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
+def _type(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
     type_ = raw.get("type") or ""
     if type_ == "null":
         errors.forbidden(
@@ -138,7 +138,7 @@ def _root_type(type_: str, path: str, errors: ErrorList) -> None:
         errors.invalid(f"{path}.type", type_, "must be object at the root")
 
 
-def _extensions(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
+def _extensions(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
     type_ = raw.get("type") or ""
     if raw.get("x-kubernetes-preserve-unknown-fields") is False:
         name = "x-kubernetes-preserve-unknown-fields"
@@ -160,7 +160,7 @@ def _int_or_string(raw: Raw, path: str, errors: ErrorList) -> None:
         )
 
 
-def _embedded(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
+def _embedded(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
     name = "x-kubernetes-embedded-resource"
     if place.inside_meta:
         errors.forbidden(f"{path}.{name}", "must not be used inside of resource meta")
@@ -179,7 +179,7 @@ def _embedded(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
         errors.required(f"{path}.properties", text)
 
 
-def _resource_fields(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
+def _resource_fields(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
     """Check the restrictions on apiVersion, kind and metadata in a resource's schema."""
     if not place.root and not raw.get("x-kubernetes-embedded-resource"):
         return
@@ -290,7 +290,7 @@ def _map_items(items: Raw, keys: tuple[str, ...], path: str, errors: ErrorList) 
             errors.duplicate(f"{at}[{place}]", key)
 
 
-def _children(raw: Raw, path: str, errors: ErrorList, place: _Place) -> None:
+def _children(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> None:
     for name, child in (raw.get("properties") or {}).items():
         _node(child, f"{path}.properties[{name}]", errors, place.property(raw, name))
     additional, items = raw.get("additionalProperties"), raw.get("items")

@@ -21,7 +21,7 @@ _MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _ONLY_SIDECARS = ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe")
 
 
-class Around(NamedTuple):
+class PodContext(NamedTuple):
     """The properties of a pod that the validation of its containers needs."""
 
     volumes: list[Object]
@@ -34,9 +34,9 @@ class Around(NamedTuple):
     host_users: bool
 
 
-def around(spec: Object, mountable: set[str]) -> Around:
+def around(spec: Object, mountable: set[str]) -> PodContext:
     """Collect these properties from a pod spec."""
-    return Around(
+    return PodContext(
         volumes=spec.get("volumes") or [],
         mountable=mountable,
         claims={claim.get("name") or "" for claim in spec.get("resourceClaims") or ()} - {""},
@@ -46,7 +46,7 @@ def around(spec: Object, mountable: set[str]) -> Around:
     )
 
 
-def validate_all(spec: Object, pod: Around, path: str, errors: ErrorList) -> None:
+def validate_all(spec: Object, pod: PodContext, path: str, errors: ErrorList) -> None:
     """Validate containers and init containers. Their names must be unique."""
     containers = spec.get("containers") or []
     if not containers:
@@ -75,7 +75,7 @@ def _unique(container: Object, path: str, seen: set[str], errors: ErrorList) -> 
     seen.add(name)
 
 
-def _init(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
+def _init(container: Object, pod: PodContext, path: str, errors: ErrorList) -> None:
     """Validate an init container. Only sidecars can have probes and hooks."""
     container_restarts.of_init(container, path, errors)
     if container.get("restartPolicy") == "Always":
@@ -89,7 +89,7 @@ def _init(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
         container_restarts.never_on_resize(container["resizePolicy"], path, errors)
 
 
-def validate_one(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
+def validate_one(container: Object, pod: PodContext, path: str, errors: ErrorList) -> None:
     """Validate the fields that all kinds of containers share."""
     name = container.get("name")
     if not name:
@@ -104,7 +104,7 @@ def validate_one(container: Object, pod: Around, path: str, errors: ErrorList) -
     _parts(container, pod, path, errors)
 
 
-def _parts(container: Object, pod: Around, path: str, errors: ErrorList) -> None:
+def _parts(container: Object, pod: PodContext, path: str, errors: ErrorList) -> None:
     if container.get("ports"):
         _ports(container["ports"], f"{path}.ports", errors)
     if container.get("env"):

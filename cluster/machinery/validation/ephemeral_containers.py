@@ -12,7 +12,7 @@ _PARTS = (
 _REFUSED = "cannot be set for an Ephemeral Container"
 
 
-def validate(spec: Object, pod: containers.Around, path: str, errors: ErrorList) -> None:
+def validate(spec: Object, pod: containers.PodContext, path: str, errors: ErrorList) -> None:
     """Validate all ephemeral containers of a pod spec."""
     others = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     targets = {container.get("name") or "" for container in others}

@@ -84,7 +84,7 @@ def test_a_cluster_that_was_stopped_or_lost_its_power_comes_back_whole(released:
     assert released.raykube("status", check=False).returncode == STOPPED
     assert "stopped" in released.raykube("clusters").stdout
     again = released.raykube("up", "--members=5", check=False)
-    assert "was made with members=" in again.stderr
+    assert "was created with members=" in again.stderr
     released.raykube("start", WAIT)
     assert released.get("secret", "word") == kept
     assert page(released) == "kept note\n"

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 from actors.simulation.patching import Patch, replace, several
-from actors.supervision import Supervised
+from actors.supervision import SupervisionState
 from cluster.client import elected, reflector, rest, term, transport
 from cluster.client.errors import ClientError
 from cluster.client.leader_election import LeaderElector
@@ -221,7 +221,7 @@ PLANTED: dict[str, Patch] = {
         framework.Runner, "_workers", _only_news_of_sets
     ),
     "components that answer late are started again": replace(
-        Supervised, "probed", _probes_in_a_hurry
+        SupervisionState, "probed", _probes_in_a_hurry
     ),
 }
 

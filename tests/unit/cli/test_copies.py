@@ -20,7 +20,7 @@ from cluster.cli.errors import NOT_READY, STOPPED, CommandError
 from cluster.cli.inspection import status
 from cluster.cli.lifecycle import startup, supervisors
 from cluster.cli.multihost import forwarding, host_selection
-from cluster.cli.multihost.host_selection import Need
+from cluster.cli.multihost.host_selection import HostRequirement
 from cluster.compose import backups, copies, per_host
 from cluster.compose.standby import MISSING_S, needs_successor
 
@@ -83,25 +83,29 @@ def test_a_successor_demotes_only_earlier_terms_of_the_same_cluster(
     assert spec_file.read(Path(primary.folder)) == primary
     copies.demote(primary.folder, term, cluster)
     assert copies.offer(primary.folder) is None
-    assert not host_selection.runs_here(primary.folder, Need.COPY, is_directed=False)
+    assert not host_selection.runs_here(primary.folder, HostRequirement.COPY, is_directed=False)
 
 
 def test_only_reading_commands_trust_a_replica_and_only_while_it_is_maintained(
     primary: compose.ClusterSpec, standby: str
 ) -> None:
-    def local(folder: str) -> list[Need]:
-        return [need for need in Need if host_selection.runs_here(folder, need, is_directed=False)]
+    def local(folder: str) -> list[HostRequirement]:
+        return [
+            need
+            for need in HostRequirement
+            if host_selection.runs_here(folder, need, is_directed=False)
+        ]
 
     assert local(primary.folder) == []  # No supervisor runs here, so it may have moved.
     assert local(standby) == []
     with copies.maintaining(standby):
-        assert local(standby) == [Need.COPY]
+        assert local(standby) == [HostRequirement.COPY]
 
 
 def test_ray_address_never_selects_a_private_cluster_of_the_same_name() -> None:
     folder = clusters.create("private").folder
-    assert host_selection.runs_here(folder, Need.END, is_directed=False)
-    assert not host_selection.runs_here(folder, Need.END, is_directed=True)
+    assert host_selection.runs_here(folder, HostRequirement.END, is_directed=False)
+    assert not host_selection.runs_here(folder, HostRequirement.END, is_directed=True)
     assert copies.offer(folder) is None
 
 

@@ -22,7 +22,7 @@ def test_a_machine_with_a_part_of_a_cluster_knows_where_its_folder_is() -> None:
     (node,) = [a for a in compose.plan(spec, [A, B]).actors if a.name == "node-1"]
     written = {path: content for path, content in node.files}
     path = clusters.folder("one") / compose.HOME
-    folder, need = spec.folder, host_selection.Need.SUPERVISOR
+    folder, need = spec.folder, host_selection.HostRequirement.SUPERVISOR
     assert host_selection.runs_here(folder, need, is_directed=False)  # to report that there is none
     path.parent.mkdir(parents=True)
     path.write_bytes(written[str(path)])

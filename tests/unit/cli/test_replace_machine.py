@@ -9,7 +9,7 @@ import pytest
 
 from actors import discovery
 from actors.component import ActorSpec
-from cluster.cli.multihost.replace_machine import Lost
+from cluster.cli.multihost.replace_machine import LostComponents
 from cluster.compose import ClusterSpec
 
 KINDS = {"store-0": "store", "store-1": "store", "api-server-0": "api-server",
@@ -17,13 +17,13 @@ KINDS = {"store-0": "store", "store-1": "store", "api-server-0": "api-server",
 ACTORS = [ActorSpec(name, kind, ()) for name, kind in KINDS.items()]
 
 
-def lost(folder: Path, away: set[str]) -> Lost:
+def lost(folder: Path, away: set[str]) -> LostComponents:
     def entry(name: str) -> dict[str, Any]:
         host = "address=10.0.0.2" if name in away else "address=10.0.0.1"
         return {"kind": KINDS[name], "host": host, "phase": "away" if name in away else "running"}
 
     discovery.publish(str(folder), {name: entry(name) for name in KINDS})
-    return Lost.of(ClusterSpec("c", str(folder), 16), "10.0.0.2")
+    return LostComponents.of(ClusterSpec("c", str(folder), 16), "10.0.0.2")
 
 
 @pytest.mark.parametrize(

@@ -107,7 +107,7 @@ def test_a_start_changes_nothing_that_would_cost_the_cluster_something(
     wanted: dict[str, object],
 ) -> None:
     cluster = clusters.create("one", members=3, nodes=3)
-    with pytest.raises(CommandError, match="was made with") as refused:
+    with pytest.raises(CommandError, match="was created with") as refused:
         start.changed(cluster, wanted)
     assert refused.value.code == USAGE
     assert start.changed(cluster, {"nodes": 4}).nodes == 4

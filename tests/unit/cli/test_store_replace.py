@@ -13,7 +13,7 @@ import pytest
 from cluster.cli.errors import CommandError
 from cluster.cli.progress import Progress
 from cluster.cli.store.store_replace import Replacement
-from cluster.compose.store_access import Place
+from cluster.compose.store_access import MemberAddresses
 from raftstore.client import StoreClient
 from raftstore.types import ALL_FROM
 
@@ -41,7 +41,7 @@ class Operator:
 
     def replacement(self) -> Replacement:
         config = self.store.configs[self.name]
-        place = Place(config["peer_address"], config["client_address"])
+        place = MemberAddresses(config["peer_address"], config["client_address"])
         quiet = Progress(quiet=True)
         return Replacement(self, self.name, place, self.configure, quiet, 10.0, silent_s=0.3)  # type: ignore[arg-type]
 

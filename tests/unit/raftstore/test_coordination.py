@@ -6,7 +6,7 @@ from contextlib import aclosing
 import pytest
 
 from raftstore.coordination import (
-    Found,
+    LeaderResult,
     NotHeld,
     acquire,
     leader,
@@ -25,7 +25,7 @@ async def _settle() -> None:
         await asyncio.sleep(0)
 
 
-def _value(found: Found) -> bytes:
+def _value(found: LeaderResult) -> bytes:
     assert found.kv is not None
     return found.kv.value
 

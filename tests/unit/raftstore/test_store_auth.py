@@ -26,7 +26,7 @@ from raftstore.errors import (
     UserExists,
     UserNotFound,
 )
-from raftstore.mvcc.permissions import Need, covers
+from raftstore.mvcc.permissions import RequiredAccess, covers
 from raftstore.mvcc.state_machine import Machine
 from raftstore.state import ReplicatedState
 from raftstore.testing import MemoryStore
@@ -242,10 +242,12 @@ def test_permissions_add_up_as_sets_of_keys(granted: Any, key: bytes, end: bytes
 
     have = set().union(*(members(*span) for span in granted)) if granted else set()
     wanted = members(key, end)
-    covered = covers([Permission("read", *span) for span in granted], Need("read", key, end))
+    covered = covers(
+        [Permission("read", *span) for span in granted], RequiredAccess("read", key, end)
+    )
     if wanted and not (end == ALL_FROM and not any(e == ALL_FROM for _, e in granted)):
         assert covered == (wanted <= have)
-    assert not covers([Permission("write", b"\0", ALL_FROM)], Need("read", key, end))
+    assert not covers([Permission("write", b"\0", ALL_FROM)], RequiredAccess("read", key, end))
 
 
 def test_a_password_matches_its_hash_only() -> None:

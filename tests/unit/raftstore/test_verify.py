@@ -21,7 +21,7 @@ from raftstore.types import (
 )
 from raftstore.verify import hashes, revisions, watches
 from raftstore.verify.history import Applied, Call
-from raftstore.verify.watches import Watched
+from raftstore.verify.watches import WatchRecord
 
 FIRST = KeyValue(b"key/a", b"1", 2, 2, 1)
 SECOND = KeyValue(b"key/a", b"2", 2, 3, 2)
@@ -122,8 +122,8 @@ BATCHES = [
 ]
 
 
-def _watched(batches: list[WatchBatch], **settings: Any) -> Watched:
-    return Watched(b"key/", b"key0", 0, batches=batches, **settings)
+def _watched(batches: list[WatchBatch], **settings: Any) -> WatchRecord:
+    return WatchRecord(b"key/", b"key0", 0, batches=batches, **settings)
 
 
 def test_a_complete_watch_is_accepted(applied: Applied) -> None:

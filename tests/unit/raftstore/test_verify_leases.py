@@ -10,10 +10,12 @@ import pytest
 from raftstore.types import Event, KeyValue, Lease
 from raftstore.verify import leases
 from raftstore.verify.history import Applied
-from raftstore.verify.leases import Asked, Held
+from raftstore.verify.leases import LeaseQuery, LeaseRecord
 
 KEY = b"lease/0"
-HELD = Held(7, 4, KEY, granted_s=10.0, kept=[Asked(12.0, 12.1, Lease(7, 4, 4))], touched_s=12.1)
+HELD = LeaseRecord(
+    7, 4, KEY, granted_s=10.0, kept=[LeaseQuery(12.0, 12.1, Lease(7, 4, 4))], touched_s=12.1
+)
 
 
 def _applied(gone_s: float | None) -> Applied:
@@ -29,8 +31,8 @@ def _check(gone_s: float | None, **changes: Any) -> list[str]:
     return leases.check([held], _applied(gone_s), settled_s=5.0, end_s=60.0, max_drift=0.005)
 
 
-def _told(at_s: float, left_s: int, granted_s: int = 4) -> list[Asked]:
-    return [Asked(at_s, at_s + 0.1, Lease(7, left_s, granted_s, [KEY]))]
+def _told(at_s: float, left_s: int, granted_s: int = 4) -> list[LeaseQuery]:
+    return [LeaseQuery(at_s, at_s + 0.1, Lease(7, left_s, granted_s, [KEY]))]
 
 
 def test_a_lease_that_ends_in_time_is_accepted() -> None:
@@ -55,7 +57,7 @@ def test_a_revocation_may_end_it_before() -> None:
         (16.1, {"told": _told(17.0, 1)}, "untrue time to live"),
         (16.1, {"told": _told(14.0, -1, 0)}, "reported as missing"),
         (16.1, {"told": _told(13.0, 4, 5)}, "untrue facts"),
-        (16.1, {"kept": [*HELD.kept, Asked(13.0, 13.1, None)]}, "reported as expired"),
+        (16.1, {"kept": [*HELD.kept, LeaseQuery(13.0, 13.1, None)]}, "reported as expired"),
     ],
 )
 def test_a_lease_that_breaks_a_promise_is_reported(
