@@ -398,7 +398,7 @@ def test_a_device_of_a_local_volume_is_formatted_once_and_mounted_for_each_pod(
         return found
 
     try:
-        assert [asyncio.run(projected_files(name)) for name in ("a", "b")] == ["a", "ab"]
+        assert [asyncio.run(written(name)) for name in ("a", "b")] == ["a", "ab"]
         assert not mounting.below(str(tmp_path))
     finally:
         mounting.run("losetup", "--detach", device)
