@@ -4,7 +4,7 @@ usage: scripts/bench history [--pods 20000] [--churn 1.0]
 
 Each pod is written in the versions that a Deployment's pod has in a real API server, with its own
 name, UID, node, address and times. `--churn` is the share of the pods that is then replaced.
-Nothing is compacted, so the result is the peak between two compactions.
+Nothing is compacted meanwhile.
 """
 
 from __future__ import annotations

@@ -93,3 +93,22 @@ def test_nodes_pods_and_endpoints_lose_the_addresses_of_the_original() -> None:
     assert (node["spec"]["podCIDR"], node["spec"]["taints"]) == ("10.18.1.0/24", [{"key": "mine"}])
     assert node["metadata"]["labels"] == {"a": "b"}
     assert {f"{NODES}sim-0", f"{readdressing.ENDPOINTS}default/manual"} <= set(found)
+
+
+@pytest.mark.parametrize(
+    ("aux_store", "deleted"),
+    [
+        ([], {"fence-copies"}),
+        (["events"], {"fence-copies", "events"}),
+        (["leases"], {"fence-copies", "fences", "coordination.k8s.io/leases"}),
+    ],
+)
+def test_the_main_store_keeps_nothing_of_an_auxiliary_store(
+    aux_store: list[str], deleted: set[str]
+) -> None:
+    cluster = compose.ClusterSpec("new", "/new", 18, aux_store=aux_store)
+    edit = readdressing.Readdressing(cluster, compose.layout(cluster, [HOST]), b"new CA")
+    kinds = ("events", "coordination.k8s.io/leases", "fences", "fence-copies", "secrets")
+    keys = [f"/registry/{kind}/default/a".encode() for kind in kinds]
+    changes = edit.changes(dict.fromkeys(filter(edit.reads, keys), b"value"))
+    assert changes == {f"/registry/{kind}/default/a".encode(): None for kind in deleted}
