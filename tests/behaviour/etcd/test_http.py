@@ -257,6 +257,7 @@ def test_metrics_have_etcds_names_and_follow_the_store(ours: Client, etcd: Clien
     failed = f'grpc_server_handled_total{{grpc_code="InvalidArgument",{labels}}}'
     before = metrics(ours)
     ours.post("kv/put")
+    etcd.post("kv/put")  # etcd lists some counters only after a request.
     after, theirs = metrics(ours), metrics(etcd)
     assert {name.split("{")[0] for name in after} <= {name.split("{")[0] for name in theirs}
     assert failed in theirs
