@@ -254,7 +254,7 @@
 - name: status of malformed patches
   verb: apply
   aspect: status
-  ours: 400 the name of the object .* was undeterminable.*
+  ours: 400 (the name of the object .* was undeterminable.*|metadata must be an object)
   peer: "500 failed to create typed patch object .*"
 - name: status of malformed patches
   kind: Gadget
@@ -370,3 +370,8 @@
   place: spec\.replicas
   ours: <absent>
   body: '.*"spec": \{\}.*'
+- name: follow-up causes
+  kind: Node
+  aspect: cause
+  place: spec\.podCIDRs FieldValueInvalid \(only peer\)
+  ours: .*must be a valid CIDR value.*

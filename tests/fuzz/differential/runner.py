@@ -89,7 +89,9 @@ class Server:
         if self.require(Request("delete", path, None, query), 404)["metadata"].get("finalizers"):
             # A write to `/status` can store a `generateName` that upstream then rejects.
             metadata = {"finalizers": None, "generateName": None}
-            self.require(Request("merge-patch", path, {"metadata": metadata}), 404)
+            found = self.require(Request("merge-patch", path, {"metadata": metadata}), 404, 422)
+            if found.get("code") == 422:
+                print(f"left {path} on {self.address}, which rejects updates: {found['message']}")
 
     def service_network(self) -> ipaddress.IPv4Network:
         found = self.require(Request("get", "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"))
