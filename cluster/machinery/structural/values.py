@@ -107,16 +107,16 @@ def by_keys(items: list[Any], node: Structural) -> dict[bytes, Any]:
 
 
 def _unique(value: list[Any], node: Structural, path: str, errors: ErrorList) -> None:
-    seen: set[bytes] = set()
+    seen: dict[bytes, int] = {}
     for at, item in enumerate(value):
         by_map = node.list_type == "map"
         found = key_of(item, node) if by_map else orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
-        if found in seen:
+        if seen.get(found) == 1:  # Only the first repetition is reported.
             shown = item
             if by_map and isinstance(item, dict):
                 shown = {k: item[k] for k in node.list_map_keys if k in item}
             errors.duplicate(f"{path}[{at}]", shown)
-        seen.add(found)
+        seen[found] = seen.get(found, 0) + 1
 
 
 def _checks(raw: Raw) -> Sequence[_Check]:

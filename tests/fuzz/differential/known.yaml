@@ -127,7 +127,7 @@
   kind: NetworkPolicy|.*WebhookConfiguration
   aspect: object
   place: metadata\.generation
-  body: '.*(: \[\]|: \{\}).*'
+  body: '.*(: \[\]|: \{\}|caBundle"(, "value")?: "").*'
 - name: empty values
   kind: ResourceSlice
   aspect: cause|outcome
@@ -143,7 +143,7 @@
   kind: Service
   aspect: status
   place: 422, peer 500
-  peer: "500 duplicate nodePort: .*"
+  peer: "500 .*(duplicate nodePort: |failed to allocate requested HealthCheck NodePort).*"
 - name: defects of upstream
   kind: Service
   aspect: object
@@ -222,9 +222,9 @@
 - name: empty values
   kind: ResourceClaim(Template)?
   aspect: managedFields
-  place: all
+  place: all|spec\.(spec\.)?devices\.requests
   ours: <absent>
-  body: '.*"requests": \[\].*'
+  body: '.*requests"(, "value")?: \[\].*'
 - name: empty values
   kind: ResourceSlice
   aspect: managedFields
@@ -375,3 +375,55 @@
   aspect: cause
   place: spec\.podCIDRs FieldValueInvalid \(only peer\)
   ours: .*must be a valid CIDR value.*
+- name: empty values
+  kind: CSINode|LimitRange|(Cluster)?Role
+  aspect: managedFields
+  place: all
+  stored: '.*"(drivers|limits|rules)": null.*'
+  body: '.*"(drivers|limits|rules)": \[\].*'
+- name: empty values
+  kind: Pod
+  aspect: cause|outcome
+  place: spec\.ephemeralContainers\[\d\]\.resources (\(20., peer 422\)|FieldValueForbidden \(only peer\))
+  body: '.*"(requests|limits|claims)": (\{\}|\[\]).*'
+- name: follow-up causes
+  kind: CustomResourceDefinition
+  aspect: cause
+  place: \S*\.(rule|messageExpression) FieldValueInvalid \(only ours\)
+  peer: .*x-kubernetes-validations\[\d\]\.(reason|fieldPath|message):.*
+- name: follow-up causes
+  kind: Service
+  aspect: cause
+  ours: .*name or generateName is required.*
+  peer: '.*spec\.parentRef\.name: Required value'
+- name: ignored values
+  kind: CustomResourceDefinition
+  aspect: status
+  ours: 422 .*(definitions|dependencies|patternProperties|additionalItems) is not supported.*
+  peer: 400 .*cannot unmarshal .*(definitions|dependencies|patternProperties|additionalItems).*
+- name: ignored values
+  kind: Pod
+  subresource: ephemeralcontainers
+  aspect: managedFields
+  place: spec\.(containers\..*)?resources(\..*)?
+- name: reviews
+  kind: TokenReview
+  aspect: object
+  place: status\..*
+  body: '.*"token": " ".*'
+- name: defects of upstream
+  kind: Pod
+  aspect: object
+  place: status\.qosClass
+  peer: '"BestEffort"'
+  body: '.*"resources": \{("(claims|limits|requests)": (\{\}|\[\])(, )?)*\}.*'
+- name: defects of upstream
+  kind: Service
+  aspect: write
+  body: .*internalTrafficPolicy.*
+  stored: '.*"type": "ExternalName".*'
+- name: defects of upstream
+  kind: StatefulSet
+  aspect: warning
+  ours: <absent>
+  body: .*maxUnavailable.*

@@ -477,3 +477,8 @@ def test_a_change_of_type_keeps_all_node_ports_if_one_is_new(api: RunningApi) ->
     service = Subject(api, "Service").create(spec={"type": "NodePort", "ports": ports})
     ports = [*service.body["spec"]["ports"], {"name": "b", "port": 2, "nodePort": 1}]
     assert len(service.patch("merge", {"spec": {"type": None, "ports": ports}}).causes) == 2
+
+
+def test_an_item_that_is_repeated_twice_is_reported_once(api: RunningApi) -> None:
+    box = Subject(api, "Box").create(spec={"groups": {"a": [1, 1, 1]}})
+    assert box.causes == ["spec.groups[a][1] FieldValueDuplicate"]
