@@ -213,6 +213,12 @@ class Runner:
                     self.results.record(differences, seed)
                 if not request.is_dry_run and any(map(_diverges, differences)):
                     break
+        except SetupError as error:
+            # kube-apiserver closes the connection when a handler panics.
+            is_closed = isinstance(error.__cause__, http.client.RemoteDisconnected)
+            if not is_closed or f" on {self._servers[1].address}:" not in str(error):
+                raise
+            print(f"skipped the rest of scenario {seed}: {error}")
         finally:
             for server, scenario in pairs:
                 if scenario.current is not None:
