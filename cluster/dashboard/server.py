@@ -49,7 +49,8 @@ _TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 def refusal(request: Request, token: str) -> str:
     """Return why a request is rejected, or an empty string.
 
-    The token is the first segment of the path. A cookie would also be sent to other local ports.
+    The token is the first segment of the path and not a cookie, because browsers also send a cookie
+    to other local ports.
     """
     host, origin = request.headers.get("host", ""), request.headers.get("origin")
     if not _LOOPBACK.fullmatch(host):

@@ -235,7 +235,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return not reasons[0]
 
     def send_entries_to(self, peers: Iterable[str], *, is_heartbeat: bool) -> None:
-        """Let the library send to these peers only, each until `send` returns False."""
+        """Have the library send entries to these peers, until `send` returns False for a peer."""
         heartbeat_s = self._SyncObj__newAppendEntriesTime
         self._SyncObj__connectedNodes = set(map(self._node, peers))
         super()._SyncObj__sendAppendEntries()

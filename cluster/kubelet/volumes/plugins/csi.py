@@ -54,7 +54,10 @@ class Csi:
         return wanted.source.get("csi") is not None
 
     def owns(self, wanted: VolumeSpec) -> bool:
-        """Apply the driver's fsGroupPolicy. The default is ReadWriteOnce volumes with an fsType."""
+        """Return whether fsGroup applies under the driver's fsGroupPolicy.
+
+        By default, it applies only to ReadWriteOnce volumes with an fsType.
+        """
         csi = wanted.source["csi"]
         if csi["driver"] in self._give_groups:
             return False
