@@ -303,7 +303,7 @@ class SupervisorShell:
         self._task = self._tasks.run(SUPERVISOR, self._run())
 
     async def ready(self) -> int:
-        """Wait until the supervisor runs, and return its pid. Raises what its start raised."""
+        """Wait until the supervisor is running and return its PID. Re-raises a startup error."""
         await asyncio.shield(self._task)
         return os.getpid()
 

@@ -86,7 +86,7 @@ class Binding:
             await plugin.pre_bind(self._handle, pod, node)
 
     async def _prepare_and_tell(self, pod: PodInfo, node: str) -> None:
-        """Run pre-bind and nominate concurrently, so reservations are written while current."""
+        """Run pre-bind while nominating the node, to write reservations before they go stale."""
         told = self._handle.binder.nominate(pod.pod, node)
         result, _ = await asyncio.gather(self._prepare(pod, node), told, return_exceptions=True)
         if result is not None:

@@ -29,7 +29,7 @@ SCAN_KEYS = 500
 """Keys read from the store at a time while a selector is being satisfied."""
 
 LATEST = -1
-"""The revision in a token that continues inconsistently, at the newest state."""
+"""The revision in a token that resumes the list at the latest revision."""
 _TOKEN_VERSION = "meta.k8s.io/v1"
 
 
@@ -214,7 +214,7 @@ def decode_continuation(token: str) -> Continuation:
 
 
 def continuation_expired(key: str) -> status.ApiError:
-    """Return a 410 error with a token that continues inconsistently, at the newest state."""
+    """Return a 410 error with a token that resumes the list at the latest revision."""
     error = status.gone(
         "The provided continue parameter is too old to display a consistent list result. "
         "You can start a new list without the continue parameter, or use the continue token in "

@@ -63,7 +63,7 @@ class Provisioner(Controller):
         raise NotImplementedError
 
     async def is_here(self, driver: str) -> bool:
-        """Whether this controller can reach the driver. If not, the driver may have a sidecar."""
+        """Whether this controller can reach the driver. If not, a sidecar may serve its claims."""
         return True
 
     async def make(

@@ -305,7 +305,7 @@ class PodRunner:
         return self._given()[1]
 
     def _given(self) -> tuple[Object, dict[str, int]]:
-        """Cache the allocated pod and requests, because every admission reads those of all pods."""
+        """Cache the allocated pod and its resource requests, which each pod admission reads."""
         pod, allocated = source = self.pod, self._resizer.allocated
         old = self._source
         if old is None or old[0] is not pod or old[1] is not allocated:

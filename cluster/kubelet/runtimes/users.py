@@ -1,4 +1,4 @@
-"""Checks the user of a container whose pod does not name one. Pure."""
+"""Validates the user of a container whose pod does not set `runAsUser`. Does no I/O."""
 
 from __future__ import annotations
 

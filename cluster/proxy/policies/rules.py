@@ -139,7 +139,7 @@ class _Parts:
     sets: dict[str, str] = field(default_factory=dict)
 
     def set_of(self, name: str, kind: str, keys: Iterable[str]) -> str:
-        """Add a named set and return its reference. Members change more often than rules."""
+        """Add a named set, which can be updated without the rules, and return its reference."""
         self.sets[name] = f"type {kind};"
         self.elements |= {(name, key): "" for key in keys}
         return f"@{name}"
