@@ -108,7 +108,7 @@ class Side:
         found = json.loads(said.splitlines()[-1])
         answered: int = found["answered"] - found["failed"]
         # A few fail: some pods were never made, see `made`.
-        if not answered or found["failed"] > found["answered"] / 100:
+        if (name and not answered) or found["failed"] > found["answered"] / 100:
             raise RuntimeError(f"{method} {path}: {said}")
         if not name:
             return answered

@@ -171,7 +171,7 @@ async def _custom(pod_template: Object, hook: Object | None, side: Side, seconds
     pod_sets = [{"name": "main", "count": 2, "template": {"spec": POD_SPEC}}]
     work = head | {"spec": {"queue": "q", "podSets": pod_sets}}
     if hook:  # The server opens its connections to the webhook.
-        side.load("", 1, "POST", f"{path}?dryRun=All", work)
+        side.load("", SETTLE_S, "POST", f"{path}?dryRun=All", work)
     made = max(1, side.load(f"{title} creates", seconds, "POST", path, work) - CONNECTIONS)
     label = {"metadata": {"labels": {"round": "r#"}}}
     side.load(f"{title} updates", seconds, "PATCH", f"{path}/w-@", label, limit=made)
@@ -277,7 +277,7 @@ async def _admission(hook: Object, side: Side, seconds: float) -> None:
                 )
             try:
                 await asyncio.sleep(SETTLE_S)
-                side.load("", 1, "POST", "pods", pod(f"first-{name}-@"))  # Connects to webhooks.
+                side.load("", SETTLE_S, "POST", "pods", pod(f"first-{name}-@"))  # Connects to webhooks.
                 side.load(
                     f"creates under admission {name}", seconds, "POST", "pods", pod(f"{name}-@")
                 )
