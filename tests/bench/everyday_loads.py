@@ -277,7 +277,9 @@ async def _admission(hook: Object, side: Side, seconds: float) -> None:
                 )
             try:
                 await asyncio.sleep(SETTLE_S)
-                side.load("", SETTLE_S, "POST", "pods", pod(f"first-{name}-@"))  # Connects to webhooks.
+                side.load(
+                    "", SETTLE_S, "POST", "pods", pod(f"first-{name}-@")
+                )  # Connects to webhooks.
                 side.load(
                     f"creates under admission {name}", seconds, "POST", "pods", pod(f"{name}-@")
                 )
