@@ -240,16 +240,13 @@ def _reorder(original: dict[str, Any], name: str, order: list[Any], field: schem
         original[name] = interleave(current, current, order, _key_of(field))
 
 
-# Orders a merged list: the patch orders its own items, and the live list orders the rest.
-
-
 def interleave(
     merged: Sequence[Any], server: Sequence[Any], wanted: Sequence[Any], key: Key
 ) -> list[Any]:
-    """`merged` sorted: items of `wanted` in that order, all others put between them.
+    """Order a merged list: the patch orders its own items, and the live list orders the rest.
 
-    An item that only the server has goes before the first wanted item that followed it on the
-    server, and never before one that it was already put behind (upstream's mergeSortedSlice).
+    `wanted` is the patch's order. An item that only the server has goes before the first patch item
+    that followed it on the server, but after the items placed so far (upstream's mergeSortedSlice).
     """
     rank = {key(item): at for at, item in reversed(list(enumerate(wanted)))}
     live = {key(item): at for at, item in reversed(list(enumerate(server)))}
