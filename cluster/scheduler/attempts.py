@@ -1,4 +1,4 @@
-"""One attempt to schedule a pod or its group: decide, then bind or report the failure."""
+"""Runs scheduling attempts: chooses a node for a pod, then binds it or reports the failure."""
 
 from __future__ import annotations
 
@@ -32,9 +32,10 @@ BROKEN = "running a scheduling plugin failed; the scheduler's log has more"
 
 
 class Attempts:
-    """Makes decisions synchronously, so that each one sees all earlier ones.
+    """Runs scheduling attempts for queued pods.
 
-    `begin` returns the work that writes a decision, which may be slow.
+    Decisions are made synchronously, so each decision sees all earlier ones. The API writes may be
+    slow, so `begin` returns them for the caller to run asynchronously.
     """
 
     def __init__(
@@ -51,7 +52,11 @@ class Attempts:
         self.metrics = Metrics()
 
     def begin(self, waiting: QueuedPod) -> Work:
-        """Decide where a queued pod goes, and return the work that binds it. Never raises."""
+        """Choose a node for a queued pod, and return the asynchronous work that applies the
+        result.
+
+        This method never raises.
+        """
         pod, since_s = waiting.pod, self._clock.now()
         cycle = self._cycles[pod.scheduler_name]
         try:
@@ -75,7 +80,9 @@ class Attempts:
     # Groups
 
     def _members(self, waiting: QueuedPod, cycle: Cycle) -> list[QueuedPod]:
-        """Return the queued pods of this pod's group, starting with the pod itself."""
+        """Take the pods of this pod's group from the queue, and return them after the pod
+        itself.
+        """
         members, queue = [waiting], self._state.queue
         for pod in queue.pods():
             same = pod.uid != waiting.pod.uid and pod.scheduler_name == waiting.pod.scheduler_name
@@ -120,7 +127,7 @@ class Attempts:
         return self._clock.now() - since_s
 
     def _nominate(self, pod: PodInfo, decision: Decision) -> None:
-        """Reserve the nominated node immediately, before the nomination is written."""
+        """Record the pod's nominated node in memory, without waiting for the API write."""
         nomination = decision.nomination or Nomination(keeps=True)
         if nomination.node:
             self._state.nominations.put(nomination.node, pod)
@@ -145,7 +152,7 @@ class Attempts:
         await self._tell(waiting.pod, message, "SchedulerError")
 
     async def _report(self, pod: PodInfo, decision: Decision) -> None:
-        """Report why a pod is unschedulable, and preempt if that was decided."""
+        """Report why a pod is unschedulable, and start preemption if victims were selected."""
         nomination = decision.nomination or Nomination(keeps=True)
         node = nomination.node or (None if nomination.keeps else "")
         told = await self._tell(pod, decision.message, "Unschedulable", node)
@@ -174,7 +181,7 @@ class Attempts:
     async def _tell(
         self, pod: PodInfo, message: str, reason: str, nominated: str | None = None
     ) -> bool:
-        """Write the pod's condition. If that fails, the next attempt writes it."""
+        """Set the pod's PodScheduled condition. A failed write is left to the next attempt."""
         binder = self._handles[pod.scheduler_name].binder
         try:
             await binder.report_failure(pod.pod, message, reason, nominated)

@@ -18,7 +18,7 @@ IDENTITY, SEEN = "scheduling.raykube.dev/scheduler", "scheduling.raykube.dev/see
 
 
 class Session:
-    """The identity of a scheduler's bindings during one term."""
+    """The identity that a scheduler attaches to its bindings during one leadership term."""
 
     def __init__(self, name: str) -> None:
         self._name, self._epoch = name, 0
@@ -28,15 +28,20 @@ class Session:
         return f"{self._name}.{self._epoch}"
 
     def renew(self) -> None:
-        """Switch to a new identity. Late bindings of the old one count as another scheduler's."""
+        """Switch to a new identity.
+
+        Delayed bindings that were sent with the old identity are then treated as if they came from
+        another scheduler.
+        """
         self._epoch += 1
 
 
 class Binder:
-    """Binds pods. `bind` returns only once it knows for certain whether the pod is bound.
+    """Binds pods to nodes. `bind` returns only when the outcome is known for certain.
 
-    Each binding identifies the scheduler and the pods that it has seen. raykube's API server
-    rejects it if another scheduler has put pods on the node since then.
+    Each binding includes the scheduler's identity and the latest pod resource version that the
+    scheduler has seen. raykube's API server rejects the binding if another scheduler has bound pods
+    to the node since that version.
     """
 
     parallel = 64
@@ -49,7 +54,10 @@ class Binder:
         session: Session,
         seen: Callable[[], str],
     ) -> None:
-        """`seen` returns the resource version up to which all pods are known."""
+        """Create a binder.
+
+        `seen` returns the latest pod resource version that has been observed.
+        """
         self._session, self._seen = session, seen
         self._client = client
         self._seams = seams
@@ -57,7 +65,11 @@ class Binder:
         self._slots = asyncio.Semaphore(self.parallel)
 
     async def bind(self, pod: Object, node: str) -> bool:
-        """Bind a pod. Raises Overtaken, or ApiError if it is rejected for another reason."""
+        """Bind a pod to a node, and return whether the pod is now bound there.
+
+        Raises Overtaken if another scheduler used the node first, or ApiError for any other
+        rejection.
+        """
         async with self._slots:
             bound = await self._bind(pod, node)
         if bound:
@@ -101,7 +113,10 @@ class Binder:
         return found if found and found["metadata"]["uid"] == metadata["uid"] else None
 
     async def _was_bound(self, pod: Object, node: str) -> bool:
-        """Poll for the outcome of a binding without a response. The node stays reserved."""
+        """Poll the pod to learn whether a binding succeeded after its response was lost.
+
+        The pod's resources stay reserved on the node in the meantime.
+        """
         while True:
             with contextlib.suppress(ApiError, ClientError):
                 found = await self.find(pod)
@@ -167,11 +182,11 @@ class Binder:
 
 
 class Overtaken(Exception):
-    """Another scheduler has bound pods to the node that this scheduler had not seen."""
+    """The binding was rejected because another scheduler has bound pods to the node meanwhile."""
 
 
 class NotThere(Exception):
-    """The pod was deleted, or another pod has its name."""
+    """The pod was deleted, or was replaced by another pod with the same name."""
 
 
 async def _there(request: Awaitable[Any]) -> None:

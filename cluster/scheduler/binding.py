@@ -19,7 +19,11 @@ log = logging.getLogger(__name__)
 
 
 class Binding:
-    """One pod's binding. `reserve` runs synchronously with the decision; `finish` may be slow."""
+    """The binding cycle of one pod.
+
+    `reserve` runs synchronously right after the node is chosen. `finish` runs asynchronously and
+    may be slow.
+    """
 
     def __init__(
         self,
@@ -30,7 +34,7 @@ class Binding:
         node: str,
         extender: Extender | None = None,
     ) -> None:
-        """If given, `extender` binds the pod instead of the profile's plugins."""
+        """Prepare a binding. If `extender` is given, it binds the pod instead of the plugins."""
         self._extender = extender
         self.is_overtaken = False
         """Whether another scheduler used the node first, so that the pod is retried soon."""
@@ -42,7 +46,10 @@ class Binding:
         return self._waiting.pod
 
     def reserve(self) -> str:
-        """Reserve the node. Return the reason for a failure, or ""."""
+        """Assume the pod on its node and run the Reserve plugins.
+
+        Return an error message, or "".
+        """
         self._state.assume(self._pod, self._node)
         try:
             for plugin in self._profile.reserves:
@@ -53,7 +60,10 @@ class Binding:
         return ""
 
     async def finish(self) -> str:
-        """Bind the pod. Return the reason for a failure, or ""."""
+        """Run the rest of the binding cycle.
+
+        Return an error message, or "" if the pod was bound.
+        """
         pod, node = self._pod, self._node
         is_told = any(p.waits(self._handle.columns, pod) for p in self._profile.pre_binds)
         reason = await self._finish(pod, node, is_told)
@@ -86,7 +96,11 @@ class Binding:
             await plugin.pre_bind(self._handle, pod, node)
 
     async def _prepare_and_tell(self, pod: PodInfo, node: str) -> None:
-        """Run pre-bind while nominating the node, to write reservations before they go stale."""
+        """Run the PreBind plugins and set the pod's nominatedNodeName concurrently.
+
+        If the plugins waited for the nomination, their reservations could become stale before they
+        are written.
+        """
         told = self._handle.binder.nominate(pod.pod, node)
         result, _ = await asyncio.gather(self._prepare(pod, node), told, return_exceptions=True)
         if result is not None:

@@ -36,10 +36,10 @@ CATALOGUED = (
 
 
 class ClusterState:
-    """The informer handlers and their state.
+    """The scheduler's cached cluster state, and the informer handlers that update it.
 
-    Everything runs on one event loop, so the state is consistent between awaits. `assumed` holds
-    the pods that are being bound, by UID, with the start time.
+    Everything runs on one event loop, so the state is consistent between awaits. `assumed` maps the
+    UID of each pod that is being bound to the pod and the time at which its binding started.
     """
 
     def __init__(
@@ -84,7 +84,10 @@ class ClusterState:
             self._pending(old, new)
 
     def _gone(self, before: Object, now: Object | None) -> None:
-        """Remove a deleted or finished pod. A binding in progress detects this on its own."""
+        """Remove a deleted or finished pod.
+
+        A binding in progress detects the removal separately.
+        """
         uid = before["metadata"]["uid"]
         self.queue.remove(meta.key(before))
         self.nominations.remove(uid)
@@ -135,7 +138,11 @@ class ClusterState:
         return [(uid, pod) for uid, (pod, since_s) in self.assumed.items() if since_s < before_s]
 
     def confirm(self, uid: str, pod: PodInfo, found: Object | None) -> None:
-        """Update an assumption from the API's pod. Keep it only if the pod is or may be bound."""
+        """Reconcile an assumed pod with `found`, its current state in the API.
+
+        The pod is forgotten if it no longer exists, and confirmed if it is bound. Otherwise it
+        stays assumed.
+        """
         if uid not in self.assumed:
             return
         if found is None:
@@ -145,7 +152,7 @@ class ClusterState:
             self.on_pod("update", None, found)
 
     def forget(self, pod: PodInfo) -> bool:
-        """Undo an assumption, unless the API has reported the pod as bound or gone."""
+        """Remove an assumed pod from its node. Return False if the pod is no longer assumed."""
         if self.assumed.pop(pod.uid, None) is None:
             return False
         self.columns.remove_pod(pod.uid)

@@ -20,9 +20,10 @@ NO_CANDIDATE = "preemption: extenders left no node to preempt on."
 
 
 async def decide(pod: PodInfo, cycle: Cycle, extenders: Sequence[Extender]) -> Decision:
-    """Like `Cycle.decide`, with extenders. Raises ExtenderError.
+    """Choose a node for a pod like `Cycle.decide`, but also consult the extenders.
 
-    Nodes may change while extenders respond, so the result is checked again at the end.
+    Nodes may change during the extender calls, so the result is checked again at the end. Raises
+    ExtenderError.
     """
     columns = cycle.columns
     feasible, _, refused = cycle.feasible(pod)
@@ -66,7 +67,7 @@ async def _make_room(
 async def _choose(
     pod: PodInfo, cycle: Cycle, extenders: Sequence[Extender], nomination: Nomination
 ) -> Nomination:
-    """Return the best candidate that all extenders accept, with the victims that they chose."""
+    """Return the best preemption candidate that all extenders accept, with their victims."""
     candidates = nomination.candidates
     for extender in extenders:
         try:

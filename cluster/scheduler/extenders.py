@@ -31,7 +31,10 @@ class ExtenderError(Exception):
 
 @dataclass(frozen=True)
 class Verdict:
-    """The `nodes` that passed an extender's filter, and the reason for each `failed` node."""
+    """The result of an extender's filter call.
+
+    `nodes` holds the nodes that passed, and `failed` maps each rejected node to the reason.
+    """
 
     nodes: frozenset[str]
     failed: Mapping[str, str] = field(default_factory=dict)
@@ -63,7 +66,7 @@ class Extender:
         return bool(self._given.get("bindVerb"))
 
     async def filter(self, columns: Columns, pod: PodInfo, nodes: Sequence[str]) -> Verdict:
-        """Filter nodes. Raises ExtenderError."""
+        """Call the extender to filter the nodes for a pod. Raises ExtenderError."""
         if not self._given.get("filterVerb") or not nodes:
             return Verdict(frozenset(nodes))
         answer = await self._ask("filterVerb", self._arguments(columns, pod, nodes))
@@ -80,7 +83,10 @@ class Extender:
     async def scores(
         self, columns: Columns, pod: PodInfo, nodes: Sequence[str]
     ) -> Mapping[str, int]:
-        """Return weighted scores by node, on the plugins' scale, or none if the extender fails."""
+        """Return the extender's weighted score for each node, scaled like plugin scores.
+
+        If the call fails, the result is empty.
+        """
         if not self._given.get("prioritizeVerb") or not nodes:
             return {}
         weight = int(self._given.get("weight") or 1)
@@ -94,8 +100,9 @@ class Extender:
     async def preempt(
         self, columns: Columns, pod: PodInfo, candidates: Sequence[Candidate]
     ) -> Sequence[Candidate]:
-        """Return the candidates that the extender accepts, with its victims. Raises
-        ExtenderError.
+        """Let the extender filter the preemption candidates and adjust their victims.
+
+        Raises ExtenderError.
         """
         if not self._given.get("preemptVerb"):
             return candidates
@@ -105,8 +112,9 @@ class Extender:
         return [candidate for candidate in found if candidate is not None]
 
     def _victims(self, pod: PodInfo, candidates: Sequence[Candidate]) -> Object:
-        """Build the request. Victims are sent as UIDs if the extender has a cache, or else
-        whole.
+        """Build the body of a preemption request.
+
+        Victims are sent as UIDs if the extender is nodeCacheCapable, and as full pods otherwise.
         """
         cached = bool(self._given.get("nodeCacheCapable"))
         victims = {
@@ -119,7 +127,11 @@ class Extender:
         return {"Pod": pod.pod, f"NodeNameTo{'Meta' if cached else ''}Victims": victims}
 
     def _candidate(self, columns: Columns, node: str, given: Object) -> Candidate | None:
-        """Parse a candidate. One without victims is skipped if ignorable, or else is an error."""
+        """Parse one preemption candidate from the extender's response.
+
+        A candidate without victims is skipped if the extender is ignorable, and raises
+        ExtenderError otherwise.
+        """
         there = {pod.uid: pod for pod in columns.pods_on(node)} if node in columns.rows else {}
         uids = [each["UID"] for each in given.get("Pods") or ()]
         if not uids and self.ignorable:

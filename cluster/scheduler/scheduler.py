@@ -25,7 +25,10 @@ class SchedulerSettings(ElectedSettings):
 
 
 class Scheduler(Elected):
-    """The scheduler. A second scheduler needs its own `leaderElection.resourceName`."""
+    """The scheduler component.
+
+    To run a second, independent scheduler, give it a different `leaderElection.resourceName`.
+    """
 
     lease_name = "kube-scheduler"
 

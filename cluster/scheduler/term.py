@@ -1,4 +1,4 @@
-"""One leadership term: a new view of the cluster and the scheduling loop."""
+"""Runs the scheduling loop for one leadership term, starting from a fresh cluster cache."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ class Term:
             await self._confirm()
 
     async def _confirm(self) -> None:
-        """Look up the pods whose bindings no event has confirmed, because they may be gone."""
+        """Fetch assumed pods whose binding no watch event has confirmed, as they may be deleted."""
         for uid, pod in self._state.overdue(self._seams.clock.now() - self.overdue_s):
             handle = self._handles[pod.scheduler_name]
             with contextlib.suppress(ApiError, ClientError):

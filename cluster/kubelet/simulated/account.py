@@ -1,4 +1,7 @@
-"""Tracks the resources and addresses that a simulated node has given to pods. Pure."""
+"""Tracks the resources and addresses that a simulated node has given to pods.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,14 @@ _FIRST_SLOT = 2
 
 
 class Account:
-    """One node's allocations. A pod is admitted once and keeps its address until released."""
+    """The resources, host ports and IP addresses that one node has allocated to pods.
+
+    A pod is admitted once and keeps its IP address until it is released.
+    """
 
     def __init__(self, node: Object) -> None:
         self.cpu_s = 0.0
-        """The CPU time that its pods have used, as of the last measurement."""
+        """The total CPU time that the node's pods had used at the last measurement."""
         self._held: dict[str, dict[str, int]] = {}
         self._used: dict[str, int] = {}
         self._ports: dict[str, tuple[Port, ...]] = {}
@@ -62,7 +68,7 @@ class Account:
             self._ports[uid] = ports
 
     def give_back(self, uid: str) -> None:
-        """Free a finished pod's resources, but not yet its address."""
+        """Free a finished pod's resources and host ports. The pod keeps its IP address."""
         self._add(self._held.pop(uid, {}), -1)
         self._ports.pop(uid, None)
 
@@ -71,7 +77,7 @@ class Account:
             self._used[name] = self._used.get(name, 0) + sign * amount
 
     def address(self, uid: str) -> str:
-        """Return a pod's address, or "" if the node has none to give."""
+        """Return a pod's IP address, allocating it if necessary, or "" if no address is free."""
         if uid not in self._slots:
             self._slots[uid] = self._next_slot()
             self._taken.add(self._slots[uid])

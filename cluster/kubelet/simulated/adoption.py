@@ -1,4 +1,7 @@
-"""Reconstructs the lifecycle of a pod that predates this process from its status. Pure."""
+"""Reconstructs the lifecycle of a pod that was started before this process.
+
+The lifecycle is derived from the pod's status. This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,10 @@ from cluster.machinery.meta import Object
 
 
 def adopted(pod: Object, now_s: float) -> PodLifecycle:
-    """Continue from a pod's status. Exit times are drawn again, with the same results."""
+    """Rebuild a pod's lifecycle from its reported status.
+
+    Exit times need not be restored, because they are computed deterministically.
+    """
     status = pod.get("status") or {}
     started = status.get("startTime")
     began_s = meta.parse_time(started) if started else now_s
@@ -25,14 +31,14 @@ def adopted(pod: Object, now_s: float) -> PodLifecycle:
 
 
 def _backoff(container: Container) -> Backoff:
-    """Estimate the back-off, assuming that all earlier restarts were consecutive."""
+    """Estimate a container's restart back-off, assuming that all its failures were consecutive."""
     limits = Limits()
     delay_s = exponential_s(container.attempt, limits.initial_s, limits.max_s)
     return Backoff(delay_s, container.started_at_s)
 
 
 def is_told(pod: Object, status: Object) -> bool:
-    """Whether the API already has this status, ignoring other components' conditions."""
+    """Whether the pod already has this status, ignoring conditions set by other components."""
     known = pod.get("status") or {}
     plain = all(_plain(known.get(k)) == _plain(v) for k, v in status.items() if k != "conditions")
     told = {condition["type"]: condition for condition in known.get("conditions") or ()}
@@ -43,15 +49,16 @@ def is_told(pod: Object, status: Object) -> bool:
 
 
 def is_all_seen(pod: Object, written: Object, status: Object) -> bool:
-    """Whether `written` differs from `pod` only by our `status`.
+    """Whether our status update is the only difference between `pod` and `written`.
 
-    The result of our write also contains any concurrent write, which no later event reports.
+    `written` is the API server's response to the update. It may include concurrent changes by other
+    clients, and no later watch event would report those changes.
     """
     return _of_others(pod, status) == _of_others(written, status)
 
 
 def _of_others(pod: Object, status: Object) -> Object:
-    """Return the fields that others write. A spec change shows in the generation."""
+    """Return the pod fields that other clients write. The generation represents the spec."""
     ours = {condition["type"] for condition in status.get("conditions") or ()}
     known = (pod.get("status") or {}).get("conditions") or ()
     passing = ("resourceVersion", "managedFields")
@@ -80,7 +87,7 @@ def _containers(pod: Object) -> Iterator[Container]:
 
 
 def _attempts(pod: Object, entry: Object) -> Iterator[Container]:
-    """Yield a container's last two attempts, as far as its status has their times."""
+    """Yield a container's last two runs, skipping any run whose times are not in the status."""
     number = int(entry.get("restartCount") or 0)
     state, last = entry.get("state") or {}, entry.get("lastState") or {}
     if "waiting" in state:

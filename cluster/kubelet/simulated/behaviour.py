@@ -1,8 +1,9 @@
-"""The behaviour of simulated pods as data: durations, failures and output. Pure.
+"""Data types that describe how simulated pods behave: durations, failures and output.
 
 A behaviour is a mapping such as `{ready: 1s-3s, exit: {after: 30s, code: 1, share: 0.5}}`. It comes
-from the `raykube.dev/simulate` annotation of a pod or node, or from rules for many pods. For each
-key, the source that is closest to the pod takes precedence.
+from the `raykube.dev/simulate` annotation of a pod or node, or from rules that match many pods. For
+each key, the pod's annotation overrides the node's, which overrides the rules. This module performs
+no I/O.
 """
 
 from __future__ import annotations
@@ -31,7 +32,11 @@ class Span:
 
 @dataclass(frozen=True)
 class Exit:
-    """A container exits on its own, in a `share` of its attempts or in the first `attempts`."""
+    """Makes a container exit without being stopped.
+
+    The exit applies to a fraction (`share`) of the container's runs, or to its first `attempts`
+    runs.
+    """
 
     after: Span
     code: int = 0
@@ -41,7 +46,7 @@ class Exit:
 
 @dataclass(frozen=True)
 class StartError:
-    """A container fails to be created."""
+    """Makes the creation of a container fail with the given reason and message."""
 
     reason: str
     message: str = ""
@@ -51,7 +56,7 @@ class StartError:
 
 @dataclass(frozen=True)
 class Eviction:
-    """The node evicts the pod, as it would under memory pressure."""
+    """Makes the node evict the pod after a delay, as it would under memory pressure."""
 
     after: Span
     message: str = "The node was low on resource: memory."
@@ -60,7 +65,11 @@ class Eviction:
 
 @dataclass(frozen=True)
 class Logs:
-    """`lines` are printed in a loop every `every_s`, or once and all together if that is 0."""
+    """The log output of a simulated container.
+
+    One line is printed every `every_s` seconds, cycling through `lines`. If `every_s` is 0, all
+    lines are printed once at startup.
+    """
 
     lines: tuple[str, ...] = ()
     every_s: float = 0.0
@@ -77,10 +86,10 @@ class CommandResult:
 
 @dataclass(frozen=True)
 class Behaviour:
-    """A pod's behaviour.
+    """The configured behaviour of a simulated pod.
 
-    `start` is the time until a container is created, `ready` from then until it is ready, and
-    `stop` from SIGTERM until it exits.
+    `start` is the delay until a container is created, `ready` is the delay from creation to
+    readiness, and `stop` is the delay from SIGTERM to exit.
     """
 
     start: Span = Span()
@@ -121,7 +130,7 @@ class NodeBehaviour:
 
 @dataclass(frozen=True)
 class Rule:
-    """The behaviour of the pods that match these shell patterns."""
+    """A behaviour for all pods that match the given labels and shell-style name patterns."""
 
     values: Mapping[str, Any]
     namespace: str = "*"

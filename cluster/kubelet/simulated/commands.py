@@ -1,4 +1,4 @@
-"""exec and attach for simulated containers, with output that comes from their behaviour."""
+"""Implements exec and attach for simulated containers, using their configured output."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NOT_FOUND = 127
 
 
 class _Sink:
-    """Discards input."""
+    """A stdin stream that discards everything written to it."""
 
     async def write(self, data: bytes) -> None:
         return
@@ -29,7 +29,7 @@ class _Sink:
 
 
 class _Source:
-    """Streams output, and sets `ended` when it is exhausted."""
+    """An output stream that sets the `ended` event once all output has been read."""
 
     def __init__(self, chunks: AsyncIterator[bytes]) -> None:
         self._chunks = chunks
@@ -44,7 +44,7 @@ class _Source:
 
 
 class SimulatedCommand:
-    """A command whose output is complete, or an attachment to a container's output."""
+    """A simulated exec or attach session, which streams predefined output."""
 
     def __init__(self, code: int, stdout: _Source | None, stderr: _Source | None = None) -> None:
         self._code = code
@@ -67,7 +67,10 @@ class SimulatedCommand:
 
 
 class SimulatedCommands:
-    """Runs simulated commands. A command that the behaviour does not define is "not found"."""
+    """Runs commands in simulated containers.
+
+    A command that is not defined in the pod's behaviour fails with "not found".
+    """
 
     def __init__(self, pods: Pods, clock: Clock) -> None:
         self._pods = pods
@@ -84,7 +87,10 @@ class SimulatedCommands:
         return SimulatedCommand(answer.code, stdout, stderr)
 
     async def attach(self, container_id: str, wanted: StreamOptions) -> SimulatedCommand:
-        """Stream a container's output until it exits. Raises RuntimeFailure if it is unknown."""
+        """Stream a container's output until the container exits.
+
+        Raises RuntimeFailure if the container is unknown.
+        """
         found = self._pods.container(container_id)
         if found is None:
             raise RuntimeFailure("NotFound", f"container {container_id} not found")
@@ -106,7 +112,10 @@ class SimulatedCommands:
 
 
 def answer_to(behaviour: Behaviour, command: Sequence[str]) -> CommandResult:
-    """Return the first entry whose pattern matches the command, joined with spaces."""
+    """Return the first configured result whose pattern matches the command line.
+
+    If no pattern matches, return a "not found" result.
+    """
     text = " ".join(command)
     for answer in behaviour.exec:
         if fnmatch.fnmatchcase(text, answer.command):

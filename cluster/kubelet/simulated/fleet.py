@@ -1,4 +1,4 @@
-"""The fleet component, which simulates every Node that has its label."""
+"""The fleet component, which simulates every Node that is labelled with the fleet's name."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ class FleetSettings:
     client: Mapping[str, Any]
     """API connection: `servers`, and the files `ca`, `cert` and `key`."""
     address: str
-    """The address that all its nodes report."""
+    """The IP address that all nodes of the fleet report."""
     port: int = 0
-    """The port of its server. The default is any free port."""
+    """The port of the fleet's kubelet server. The default is any free port."""
     tls: Mapping[str, Any] | None = None
     """Serving certificate: the files `ca`, `cert` and `key`."""
     lease_s: float = Periods.lease_s
@@ -47,7 +47,10 @@ class FleetSettings:
 
 
 class Fleet:
-    """Simulates nodes. Heartbeats use their own connections, so pod updates cannot delay them."""
+    """Acts as the kubelet of many simulated nodes.
+
+    Heartbeats use separate API connections, so pod updates cannot delay them.
+    """
 
     def __init__(self) -> None:
         self._stops: list[Callable[[], Awaitable[None]]] = []
@@ -108,7 +111,7 @@ class Fleet:
         self._pods.look_again()
 
     async def stop(self) -> None:
-        """Stop the fleet. Its successor resumes from the state in the API."""
+        """Stop the fleet. A restarted fleet resumes from the state in the API."""
         for stop in reversed(self._stops):
             await stop()
 

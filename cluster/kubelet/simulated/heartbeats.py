@@ -22,7 +22,10 @@ _NO_RANGE = "container runtime network not ready: the Node has no spec.podCIDR"
 
 @dataclass
 class _Beat:
-    """A node's last reported state. `version` is the Node version that it was based on."""
+    """The heartbeat state of one node.
+
+    `version` is the resource version of the Node from which the last status update was computed.
+    """
 
     uid: str
     lease: Object | None = None
@@ -40,9 +43,10 @@ class Periods:
     status_s: float = 300.0
 
     def renew_s(self, nodes: int) -> float:
-        """Return the renewal interval: a quarter of the lease duration, as in a kubelet.
+        """Return the Lease renewal interval, normally a quarter of the lease duration.
 
-        Large fleets renew less often to stay within `RENEWALS_PER_S`, but at least twice per lease.
+        Large fleets renew less often to stay within `RENEWALS_PER_S`, but always at least twice per
+        lease duration.
         """
         bounded = max(self.lease_s / 4, nodes / RENEWALS_PER_S)
         return min(bounded, self.lease_s / 2)
@@ -102,7 +106,10 @@ class Heartbeats:
         return max(0.0, min(due_s, wait_s or due_s))
 
     async def _report(self, node: Node, beat: _Beat) -> float | None:
-        """Post the status if it is due or has changed. Return when it will next change."""
+        """Update the node's status if an update is due or the status has changed.
+
+        Return the seconds until the node finishes booting, or None if it has already booted.
+        """
         now_s, found = self._clock.wall(), node.object
         boots_in_s = nodes.boots_until_s(found, node.own) - now_s
         problem = node.problem or ("" if found["spec"].get("podCIDR") else _NO_RANGE)
@@ -149,7 +156,7 @@ class Heartbeats:
         return await self._client.update(LEASES, wanted | {"metadata": metadata})
 
     async def _put_anyway(self, name: str, wanted: Object) -> Object:
-        """Write a Lease that another process has created, renewed or deleted."""
+        """Write a Lease after a conflict: update its current version, or create it if missing."""
         try:
             known = await self._client.get(LEASES, name, LEASE_NAMESPACE)
         except ApiError as error:

@@ -1,8 +1,8 @@
-"""The lifecycle of a simulated pod, whose containers start, run and exit by its behaviour.
+"""Computes when the containers of a simulated pod start, become ready and exit.
 
-`advance` is a pure function of the state so far, the pod and the time, and may be called at any
-time. The real kubelet's `pod_worker` decides what to start and stop, and this module applies those
-decisions at the times that the behaviour draws.
+`advance` is a pure function of the previous state, the pod and the current time, and may be called
+at any time. The real kubelet's `pod_worker` decides which containers to start and stop. This module
+applies those decisions after the delays that the pod's behaviour specifies.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _KEPT_ATTEMPTS = 2
 
 @dataclass(frozen=True)
 class End:
-    """The Unix time and the exit code with which a running container exits."""
+    """The Unix time at which a running container exits, and its exit code."""
 
     at_s: float
     exit_code: int
@@ -58,8 +58,8 @@ class PodLifecycle:
 class Step:
     """The result of `advance`.
 
-    `finished` means that no container runs or will run again. `wake_at_s` is when to advance next,
-    or None for never.
+    `finished` means that no container is running or will run again. `wake_at_s` is the time at
+    which to call `advance` again, or None if no further change is scheduled.
     """
 
     life: PodLifecycle
@@ -75,7 +75,7 @@ def advance(
     host_ip: str,
     limits: Limits | None = None,
 ) -> Step:
-    """Apply everything that has happened by `now_s`. The new state has the status to report."""
+    """Advance a pod's lifecycle to `now_s`. The returned state includes the status to report."""
     return _Advance(life, pod, behaviour, now_s, limits or Limits()).run(host_ip)
 
 
@@ -124,7 +124,7 @@ class _Advance:
         )
 
     def _times(self, decided_s: float | None, finished: bool) -> Iterator[float]:
-        """Yield the times of future changes."""
+        """Yield the times at which the pod's state is scheduled to change."""
         if finished:
             return
         if decided_s is not None:
@@ -190,7 +190,7 @@ class _Advance:
                 self._containers[index] = _ended(container, end)
 
     def _end_of(self, container: Container) -> End | None:
-        """Return the earlier of a container's own exit and a requested stop."""
+        """Return a container's exit, whether spontaneous or requested, whichever comes first."""
         asked, own = self._kills.get(container.container_id), self._own_end(container)
         found = [end for end in (own, asked) if end is not None]
         return min(found, key=lambda end: end.at_s, default=None)
@@ -241,7 +241,11 @@ class _Advance:
         return [container for container in self._containers if container not in old]
 
     def _own_end(self, container: Container) -> End | None:
-        """Return how a container exits on its own. Init containers exit immediately."""
+        """Return the exit that a container makes if it is not stopped, or None if it keeps
+        running.
+
+        Regular init containers exit immediately.
+        """
         name, number = container.name, container.attempt
         init = {c["name"]: c for c in pod_worker.init_containers(self._given)}
         if name in init:

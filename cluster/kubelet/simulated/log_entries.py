@@ -16,7 +16,7 @@ LINES_MAX = 100_000
 
 
 def count(logs: Logs, container: Container, now_s: float) -> int:
-    """Return the number of lines printed so far. The first is printed at the start."""
+    """Return the number of lines printed so far. The first is printed at container startup."""
     if not logs.lines:
         return 0
     if logs.every_s <= 0:
@@ -32,7 +32,7 @@ def first(logs: Logs, container: Container, now_s: float, tail_lines: int | None
 
 
 def entry(logs: Logs, container: Container, number: int) -> bytes:
-    """Build one entry. `{n}` in a line is replaced by its number."""
+    """Build one CRI log entry, replacing `{n}` in the text with the line number."""
     stamp = meta.format_micro_time(container.started_at_s + number * logs.every_s)
     text = logs.lines[number % len(logs.lines)].replace("{n}", str(number))
     return f"{stamp} stdout F {text}".encode()

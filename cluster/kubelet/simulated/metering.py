@@ -15,7 +15,7 @@ from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
 LEAST_CORES, LEAST_BYTES = 0.002, 2.0 * (1 << 20)
-"""The requests assumed for containers without any."""
+"""The resource requests that are assumed for a container that declares none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +51,10 @@ def measure(
     meters: Mapping[str, Meter],
     now_s: float,
 ) -> tuple[dict[str, Meter], list[ContainerMeasurement]]:
-    """Return the updated meters and the usage.
+    """Measure a pod's containers, and return their updated meters and resource usage.
 
-    A changed behaviour applies from the last measurement, so that CPU time never decreases.
+    A change to the usage curves takes effect only from the previous measurement onwards, so
+    cumulative CPU time never decreases.
     """
     specs = {c["name"]: c for c in pod["spec"]["containers"]}
     specs |= {c["name"]: c for c in pod["spec"].get("initContainers") or ()}

@@ -1,6 +1,7 @@
-"""Builds the Node objects and statuses of simulated nodes. Pure.
+"""Builds the Node objects and statuses of simulated nodes.
 
-A fleet simulates every Node whose label `raykube.dev/fleet` names it, regardless of its creator.
+A fleet simulates every Node whose `raykube.dev/fleet` label is the fleet's name, regardless of who
+created the Node. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ TAINT = {"key": "raykube.dev/simulated", "effect": "NoSchedule"}
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 CAPACITY = {"cpu": "4", "memory": "32Gi", "pods": "110"}
 POD_NETWORK = "10.128.0.0/9"
-"""Above the addresses of real pods (see `compose.cluster_spec`), so that none overlap."""
+"""This range lies above the addresses of real pods (see `compose.cluster_spec`)."""
 _INFO = {
     "bootID": "simulated",
     "machineID": "simulated",
@@ -36,10 +37,10 @@ _SPARE_ADDRESSES = 3
 
 @dataclass(frozen=True)
 class Model:
-    """The template for new nodes.
+    """The template for new simulated nodes.
 
-    `zones` are assigned round-robin. A taint keeps off pods that do not tolerate it. `simulate` is
-    the text of the behaviour annotation.
+    `zones` are assigned round-robin. If `tainted` is set, only pods that tolerate the taint can run
+    on the nodes. `simulate` is the text of the behaviour annotation.
     """
 
     cpu: str = CAPACITY["cpu"]
@@ -54,7 +55,7 @@ class Model:
 def new_nodes(
     count: int, prefix: str, model: Model, fleets: Sequence[str], existing: Iterable[Object]
 ) -> Iterator[Object]:
-    """Yield `count` new nodes with free names and pod CIDRs, round-robin over the fleets."""
+    """Yield `count` new Nodes with unused names and pod CIDRs, assigned to fleets round-robin."""
     existing = list(existing)
     taken = {node["metadata"]["name"] for node in existing}
     ranges = _free_ranges(model.pods, existing)
@@ -144,7 +145,7 @@ def _say(node: Object, condition: Object, value: str | None, problem: str) -> No
 
 
 def differs(node: Object, reported: Object) -> bool:
-    """Whether the API shows different conditions, resources or kubelet endpoints."""
+    """Whether the Node's stored conditions, resources or endpoints differ from `reported`."""
     shown = node.get("status") or {}
     place = ("addresses", "daemonEndpoints")
     if node_object.is_outdated(node, ()):

@@ -1,4 +1,7 @@
-"""Parses behaviours from text, with errors that name the key. Pure."""
+"""Parses simulated pod and node behaviours from YAML. Errors name the invalid key.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -44,9 +47,9 @@ JOBS = Rule({"exit": {"after": "1s"}}, owner="Job")
 
 
 def of_pod(pod: Object, node_values: Mapping[str, Any], rules: Sequence[Rule]) -> Behaviour:
-    """Merge the first matching rule, the node's annotation and the pod's, in that order.
+    """Return a pod's effective behaviour. Raises BehaviourError.
 
-    Raises BehaviourError.
+    The pod's annotation overrides the node's annotation, which overrides the first matching rule.
     """
     rule = next((rule for rule in (*rules, JOBS) if rule.matches(pod)), None)
     text = (pod["metadata"].get("annotations") or {}).get(ANNOTATION)
@@ -55,14 +58,17 @@ def of_pod(pod: Object, node_values: Mapping[str, Any], rules: Sequence[Rule]) -
 
 
 def of_node(node: Object) -> tuple[NodeBehaviour, Mapping[str, Any]]:
-    """Parse a node's own behaviour and that of its pods. Raises BehaviourError."""
+    """Parse a node's annotation into the node's behaviour and the defaults for its pods.
+
+    Raises BehaviourError if the annotation is invalid.
+    """
     text = (node["metadata"].get("annotations") or {}).get(ANNOTATION)
     return _of_node_text(text) if text else (NodeBehaviour(), {})
 
 
 @lru_cache(maxsize=1024)
 def _of_node_text(text: str) -> tuple[NodeBehaviour, Mapping[str, Any]]:
-    """Parse a node's annotation. This is cached because thousands of nodes share one."""
+    """Parse a node's annotation. Results are cached because many nodes have the same text."""
     values = _mapping(text, _KEYS | _NODE_KEYS)
     conditions = _typed(values.get("conditions", {}), dict, "conditions")
     power = values.get("power", True)
@@ -83,9 +89,10 @@ def _status(value: object) -> str:
 
 
 def rules(text: str, path: str = "") -> tuple[Rule, ...]:
-    """Parse a YAML list of behaviours, each with a `match`. Raises BehaviourError.
+    """Parse a YAML list of behaviour rules, each with a `match` key. Raises BehaviourError.
 
-    Duplicate keys are errors in a new file, which has a `path`, and warnings in stored rules.
+    Duplicate keys are errors if the text comes from a file (`path` is given). In rules that are
+    already stored in the cluster, they only cause a warning.
     """
     name = path or "the rules"
     entries = _typed(_yaml(text, name, lenient=not path) or [], list, name)
@@ -215,7 +222,7 @@ def _usage(part: Object) -> Usage:
 
 
 def _course(value: Any, every_s: float, key: str) -> Course:
-    """Parse a constant amount, or amounts by the time since the container's start."""
+    """Parse a usage curve: a constant, or a mapping from container age to amount."""
     given = value if isinstance(value, dict) else {0: value}
     points = sorted((span(at, key).low_s, _amount(amount, key)) for at, amount in given.items())
     if not points or len({at_s for at_s, _ in points}) < len(points):

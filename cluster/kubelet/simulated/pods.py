@@ -33,10 +33,10 @@ LIMIT = 1_000_000
 
 @dataclass(slots=True)
 class Record:
-    """One pod's state.
+    """The fleet's state for one pod.
 
-    `refusal` is why it was rejected. `told` is the last status that was written, and `version` the
-    resulting resource version.
+    `refusal` is the reason why admission rejected the pod. `told` is the last status that was
+    written to the API, and `version` is the resource version that resulted from that write.
     """
 
     uid: str
@@ -49,7 +49,7 @@ class Record:
     wake_at_s: float | None = None
     deleted: bool = False
     meters: dict[str, Meter] = field(default_factory=dict)
-    """By container ID, for the containers that were running at the last measurement."""
+    """The CPU meters of the containers that were running at the last measurement, by ID."""
 
 
 class Pods:
@@ -81,7 +81,10 @@ class Pods:
         return len(self._records)
 
     def start(self) -> None:
-        """Start after both informers have synced. Running pods keep their resources."""
+        """Start simulating pods. Call this after the node and pod informers have synced.
+
+        Pods that are already running keep their resources.
+        """
         for node in self._nodes.list():
             self._accounts[node["metadata"]["name"]] = Account(node)
         for pod in self.informer.list():
@@ -112,7 +115,7 @@ class Pods:
         return [pod for pod in found if pod is not None]
 
     def container_attempts(self, namespace: str, pod: str, name: str) -> Sequence[Container] | None:
-        """Return a container's attempts, oldest first, or None if it does not exist."""
+        """Return a container's runs, oldest first, or None if there is no such container."""
         key = f"{namespace}/{pod}"
         found, record = self.informer.get(key), self._records.get(key)
         if found is None or record is None:
@@ -125,7 +128,10 @@ class Pods:
         return self._accounts.keys()
 
     def usage(self, node: str, now_s: float) -> NodeUsed | None:
-        """Return the usage of a node and its containers, or None if unknown or powered off."""
+        """Return the resource usage of a node and its containers.
+
+        Return None if the node is unknown or powered off.
+        """
         found, account = self._nodes.get(node), self._accounts.get(node)
         if found is None or account is None or not understood(found).own.powered:
             return None
@@ -203,7 +209,7 @@ class Pods:
         return await self._go_on(pod, record)
 
     def _is_settled(self, pod: Object, record: Record) -> bool:
-        """Whether nothing has changed since our last write and nothing is due."""
+        """Whether the pod is unchanged since our last write and has no state change due."""
         is_own = pod["metadata"]["resourceVersion"] == str(record.version)
         return is_own and (record.wake_at_s is None or record.wake_at_s > self._clock.wall())
 
@@ -217,7 +223,7 @@ class Pods:
             account.release(record.uid)
 
     async def _take(self, pod: Object) -> Record:
-        """Adopt an unknown pod that is running, or admit a new one."""
+        """Create the record for a newly seen pod, adopting or admitting the pod as needed."""
         uid, node = pod["metadata"]["uid"], _node_of(pod)
         account = self._accounts[node]
         record = Record(uid, node, adoption.adopted(pod, self._clock.wall()))
@@ -233,7 +239,11 @@ class Pods:
         return record
 
     async def _admit(self, account: Account, pod: Object) -> Refusal | None:
-        """Admit a pod, rereading the node, which may just have been labelled for this pod."""
+        """Run admission for a pod, and return the reason and message if it is rejected.
+
+        After a node affinity mismatch, fetch the Node and try again, because its cached labels may
+        be stale.
+        """
         refusal = account.admit(pod)
         if refusal is not None and refusal[0] == admission.NODE_AFFINITY:
             account.update(await self._client.get("nodes", _node_of(pod)))
@@ -275,7 +285,7 @@ class Pods:
             account.give_back(record.uid)
 
     async def _end(self, pod: Object, record: Record) -> None:
-        """Delete a stopped pod. Its final status is written only if a finalizer waits for it."""
+        """Delete a stopped pod. If the pod has finalizers, write its final status first."""
         if pod["metadata"].get("finalizers"):
             await self._tell(pod, record, record.life.status)
         await remove_now(self._client, pod)

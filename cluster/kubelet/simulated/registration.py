@@ -51,7 +51,7 @@ async def remove(client: Client, names: Iterable[str]) -> None:
 
 
 async def _each(items: Iterable[Any], work: Callable[[Any], Awaitable[None]]) -> None:
-    """Process items with bounded concurrency. The first failure stops all."""
+    """Call `work` on each item with bounded concurrency. A failure cancels the other calls."""
     waiting = iter(list(items))
 
     async def worker() -> None:

@@ -1,4 +1,4 @@
-"""A fleet's Node together with its parsed annotation. Pure."""
+"""A fleet's Node together with its parsed annotation. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,7 +13,11 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Node:
-    """A node. `pods` is its pods' default behaviour; `problem` is an annotation error or ""."""
+    """A simulated Node and its parsed behaviour annotation.
+
+    `pods` is the default behaviour of the node's pods. `problem` describes an error in the
+    annotation, or is "".
+    """
 
     object: Object
     own: NodeBehaviour = field(default_factory=NodeBehaviour)
@@ -22,7 +26,11 @@ class Node:
 
 
 def understood(node: Object) -> Node:
-    """Parse a node's annotation. An invalid one makes the node NotReady with the reason."""
+    """Parse a node's behaviour annotation.
+
+    If the annotation is invalid, the error is stored in the result and later reported as the reason
+    why the node is NotReady.
+    """
     try:
         own, pods = of_node(node)
     except BehaviourError as error:

@@ -1,4 +1,4 @@
-"""The resource usage of simulated containers as curves over time. Pure."""
+"""The resource usage of simulated containers as curves over time. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Point = tuple[float, float]
 
 @dataclass(frozen=True, order=True)
 class Amount:
-    """Cores or bytes or, with `of_request`, a fraction of the container's request."""
+    """An amount in cores or bytes, or a fraction of the request if `of_request` is set."""
 
     value: float
     of_request: bool = False
@@ -20,13 +20,17 @@ class Amount:
 
 @dataclass(frozen=True)
 class Course:
-    """A piecewise linear curve that stays at its last point, or repeats every `every_s`."""
+    """A piecewise linear curve of resource usage over time.
+
+    The curve repeats every `every_s` seconds if that is set. Otherwise it stays at the value of its
+    last point.
+    """
 
     points: tuple[tuple[float, Amount], ...]
     every_s: float = 0.0
 
     def at(self, age_s: float, request: float) -> float:
-        """Return the amount at this age of the container."""
+        """Return the resource usage at `age_s` seconds after the container started."""
         points = self._points(request)
         age_s = age_s % self.every_s if self.every_s else age_s
         for before, after in pairwise(points):
@@ -35,7 +39,7 @@ class Course:
         return points[-1][1]
 
     def until(self, age_s: float, request: float) -> float:
-        """Return the integral of the amount up to this age."""
+        """Return the integral of the usage from the container's start until `age_s`."""
         points = self._points(request)
         if not self.every_s:
             return _area(points, age_s)
@@ -52,7 +56,7 @@ def _between(before: Point, after: Point, at_s: float) -> float:
 
 
 def _area(points: Sequence[Point], until_s: float) -> float:
-    """Integrate from 0. The curve is constant before its first point."""
+    """Integrate a curve from 0 to `until_s`. The curve is constant before its first point."""
     total = points[0][1] * min(until_s, points[0][0])
     for before, after in pairwise(points):
         if until_s <= before[0]:

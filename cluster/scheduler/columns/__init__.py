@@ -1,7 +1,7 @@
-"""Nodes and their pods as numpy columns, updated incrementally from events.
+"""Stores nodes and their pods as numpy columns, which are updated incrementally from events.
 
-This package stores the cluster's state so that one operation can evaluate all nodes. Scheduling
-logic belongs in the plugins.
+This layout lets one array operation evaluate all nodes. Scheduling logic belongs in the plugins,
+not in this package.
 """
 
 from cluster.scheduler.columns.columns import Columns

@@ -1,4 +1,4 @@
-"""The other objects that plugins look up, such as claims, volumes, budgets and Services."""
+"""Caches the objects other than nodes and pods that plugins need, such as claims and Services."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cluster.machinery.meta import Object
 
 
 class Catalog:
-    """Objects by resource ("persistentvolumes", "csinodes.storage.k8s.io") and key."""
+    """A cache of API objects, indexed by resource name (such as "persistentvolumes") and key."""
 
     def __init__(self) -> None:
         self._objects: dict[str, dict[str, Object]] = {}
@@ -19,7 +19,7 @@ class Catalog:
         self._versions: dict[str, int] = {}
 
     def put(self, resource: str, obj: Object) -> None:
-        """Store an object, and drop its assumed version unless that is still valid."""
+        """Store an object from the API, and discard any assumed version that it supersedes."""
         key = meta.key(obj)
         self._objects.setdefault(resource, {})[key] = obj
         self._by_namespace.setdefault((resource, meta.namespace(obj)), {})[key] = obj
@@ -38,10 +38,11 @@ class Catalog:
     def assume(
         self, resource: str, obj: Object, stands: Callable[[Object], bool] | None = None
     ) -> None:
-        """Assume that an object is about to be written.
+        """Cache an object that is about to be written, so that lookups return the new version.
 
-        The assumption lasts until the API reports the object again. For changes that take several
-        writes, it lasts as long as `stands` holds for the reported object.
+        The assumed version is normally discarded at the next watch event for the object. For a
+        change that takes several writes, pass the predicate `stands`. The assumed version is then
+        kept as long as the predicate is true for the object in each event.
         """
         self._assumed.setdefault(resource, {})[meta.key(obj)] = obj
         if stands is not None:
@@ -49,7 +50,7 @@ class Catalog:
         self._changed(resource)
 
     def restore(self, resource: str, key: str) -> None:
-        """Drop an assumption because the write will not happen."""
+        """Discard the assumed version of an object whose write was abandoned."""
         self._drop_assumed(resource, key)
         self._changed(resource)
 
@@ -79,5 +80,5 @@ class Catalog:
         return (objects | assumed).values() if assumed else objects.values()
 
     def in_namespace(self, resource: str, namespace: str) -> Iterable[Object]:
-        """Return a namespace's objects, ignoring assumptions."""
+        """Return the objects in a namespace as the API reported them, ignoring assumed versions."""
         return self._by_namespace.get((resource, namespace), {}).values()

@@ -48,12 +48,15 @@ class Changes:
             self._start += half
 
     def everything(self) -> None:
-        """Invalidate all earlier results, because rows have moved."""
+        """Mark all rows as changed. This is necessary after rows have moved."""
         self._start += len(self._rows) + 1
         self._rows.clear()
 
     def since(self, position: int) -> NDArray[np.intp] | None:
-        """Return the distinct rows that changed after `position`, or None if any may have."""
+        """Return the distinct rows that changed after `position`.
+
+        Return None if the log does not reach back that far, in which case any row may have changed.
+        """
         if position < self._start:
             return None
         rows = self._rows[position - self._start :]
@@ -87,7 +90,9 @@ class Amounts:
         column.array[row] += number
 
     def read(self, columns: Mapping[str, Column], name: str) -> Numbers:
-        """Return a resource's whole array, or zeros if no node has the resource."""
+        """Return a resource's per-node amounts, or an array of zeros if no node has the
+        resource.
+        """
         if name in columns:
             array: Numbers = columns[name].array
             return array
@@ -95,7 +100,9 @@ class Amounts:
 
 
 class Columns:
-    """The cluster state. `node_changes` and `pod_changes` log the rows whose node or pods
+    """All nodes and their pods, stored as arrays with one row per node.
+
+    `node_changes` logs the rows whose Node changed, and `pod_changes` logs the rows whose pods
     changed.
     """
 
@@ -203,7 +210,7 @@ class Columns:
     # Pods
 
     def put_pod(self, node: str, pod: PodInfo) -> None:
-        """Account a pod to a node, and remove it from its previous node."""
+        """Count a pod against a node, and remove it from its previous node, if any."""
         before, known = self._pods.get(pod.uid, ("", None))
         if known is not None and before == node and known.counts_like(pod):
             self._pods[pod.uid] = (node, pod)
@@ -218,7 +225,7 @@ class Columns:
             self._account(self.rows[node], pod, 1)
 
     def remove_pod(self, uid: str) -> bool:
-        """Remove a pod. Return whether it was accounted to any node."""
+        """Remove a pod, and return whether it was counted against a node."""
         node, pod = self._pods.pop(uid, ("", None))
         if pod is None:
             return False
@@ -237,9 +244,9 @@ class Columns:
     def what_if(
         self, add: Iterable[tuple[str, PodInfo]] = (), remove: Iterable[str] = ()
     ) -> Iterator[None]:
-        """Temporarily add and remove pods for the duration of the block.
+        """Temporarily add and remove pods for the duration of a `with` block.
 
-        The added pods must not be accounted already.
+        The pods in `add` must not be on any node yet.
         """
         added = [*add]
         removed = [self._pods[uid] for uid in remove if uid in self._pods]

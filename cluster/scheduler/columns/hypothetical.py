@@ -15,9 +15,10 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 
 class Hypothetical(View):
-    """A view in which pods affect only their own node's resources and ports.
+    """A view of nodes in which pods can be added or removed without changing the columns.
 
-    It therefore works for plugins with scope NODE or PODS, but not for others.
+    A change affects only the resources and host ports of the pod's own node. The view is therefore
+    valid only for plugins with scope NODE or PODS.
     """
 
     def __init__(self, columns: Columns, rows: NDArray[np.intp]) -> None:
@@ -41,7 +42,10 @@ class Hypothetical(View):
         return {**self.columns.ports, **self._ports}
 
     def account(self, changes: Iterable[tuple[int, PodInfo]], sign: int) -> None:
-        """Add pods to the nodes at these positions of the view, or remove them with `sign` -1."""
+        """Add pods to the view's nodes if `sign` is 1, or remove them if it is -1.
+
+        Each change is a node's position in the view and a pod.
+        """
         alike: dict[tuple[tuple[str, int], ...], list[int]] = {}
         for place, pod in changes:
             alike.setdefault(pod.wanted, []).append(place)

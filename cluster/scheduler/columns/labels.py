@@ -43,7 +43,7 @@ class Labels:
         return numbers[value]
 
     def column(self, key: str) -> NDArray[np.int32] | None:
-        """Return the whole array of a key's value IDs, or None if no node ever had the key."""
+        """Return each node's value ID for a label key, or None if no node has ever had the key."""
         return self._columns[key].array if key in self._columns else None
 
     def numbers(self, key: str, values: Iterable[str]) -> list[int]:
@@ -51,5 +51,5 @@ class Labels:
         return [known[value] for value in values if value in known]
 
     def values(self, key: str) -> list[str]:
-        """Return the value of each ID. The entry for ID 0 is a placeholder."""
+        """Return the values of a label key, indexed by ID. The entry for ID 0 is a placeholder."""
         return self._values.get(key, [""])

@@ -19,7 +19,10 @@ from cluster.scheduler.model.terms import Pods, Term, WeightedTerm
 
 @dataclass(frozen=True, slots=True)
 class PodQuery:
-    """A query for pods that match all of `pods`. With `living`, terminating pods are excluded."""
+    """A query for the pods that match every selector in `pods`.
+
+    If `living` is set, terminating pods are excluded.
+    """
 
     pods: tuple[Pods, ...]
     living: bool = False
@@ -40,7 +43,7 @@ class SelectorCounts:
         self._answers: dict[Hashable, list[Column]] = {}
 
     def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Update a namespace's labels, and invalidate the counts that select namespaces."""
+        """Update a namespace's labels, and invalidate the counts that use a namespace selector."""
         if self._namespaces.get(name) == labels:
             return
         if labels is None:
@@ -56,7 +59,10 @@ class SelectorCounts:
         return pods.match(pod.namespace, pod.labels, self._namespaces)
 
     def count(self, question: PodQuery, placed: Placed) -> Numbers:
-        """Return the whole array of per-node counts. `placed` yields all pods."""
+        """Return the number of matching pods on each node.
+
+        `placed` yields all pods that have a node, and is read only if the result is not cached.
+        """
         column = self._counts.pop(question, None)
         if column is None:
             column = self._begin(question, placed)
@@ -96,7 +102,7 @@ class SelectorCounts:
 
 
 class Owners:
-    """For each distinct affinity term, the number of pods on each node that have it."""
+    """Counts, for each distinct affinity term, the pods on each node that declare the term."""
 
     def __init__(self, table: Table) -> None:
         self._table = table

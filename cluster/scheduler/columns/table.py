@@ -1,4 +1,4 @@
-"""Columns of equal length with dense rows. The last row replaces a removed one."""
+"""A table of numpy columns without gaps. When a row is removed, the last row takes its place."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Column:
 
 
 class Table:
-    """A table. It holds its columns by weak reference."""
+    """A table of named rows. Columns are weakly referenced, so unused columns are freed."""
 
     def __init__(self) -> None:
         self.names: list[str] = []

@@ -15,7 +15,7 @@ from cluster.scheduler.columns.table import Mask, Numbers, Rows
 
 
 class View:
-    """Every array has one entry per row of the view, in the view's order."""
+    """A read-only selection of nodes. Each array has one entry per selected node, in order."""
 
     def __init__(self, columns: Columns, rows: NDArray[np.intp] | None = None) -> None:
         self.columns = columns
@@ -53,7 +53,11 @@ class View:
         return amounts.read(amounts.requested, resource)[self.rows]
 
     def scored(self, resource: str) -> Numbers:
-        """Like `requested`, with default requests for containers without cpu or memory."""
+        """Return each node's requested amount of a resource, for use in scoring.
+
+        Unlike `requested`, this applies default values to containers that have no CPU or memory
+        request.
+        """
         amounts = self.columns.amounts
         return amounts.read(amounts.scored, resource)[self.rows]
 

@@ -1,5 +1,5 @@
-"""Device allocation for dynamic resource allocation (DRA). Pure.
+"""Device allocation for dynamic resource allocation (DRA).
 
 This package finds a node's devices, matches them to requests, and searches for a set that satisfies
-all claims of a pod. The DynamicResources plugin writes the result.
+all claims of a pod. The DynamicResources plugin writes the result. This package performs no I/O.
 """

@@ -1,4 +1,7 @@
-"""A backtracking search for devices that satisfy all claims of a pod on one node. Pure."""
+"""A backtracking search for devices that satisfy all claims of a pod on one node.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,11 @@ class TooHard(Exception):
 
 @dataclass(frozen=True)
 class ChosenDevice:
-    """A device chosen for a request of claim number `claim`. `share` is set if it is shared."""
+    """A device that was chosen for a request.
+
+    `claim` is the index of the claim in the search. `share` is the capacity that the request
+    consumes if the device is shared.
+    """
 
     claim: int
     request: str
@@ -40,7 +47,7 @@ class Search:
         ledger: Ledger,
         selects: Selects,
     ) -> None:
-        """`ledger` holds the existing allocations."""
+        """Prepare a search for devices. `ledger` holds the existing allocations."""
         self._claims, self._devices = claims, devices
         self._ledger, self._selects = ledger.copy(), selects
         self._picked: list[ChosenDevice] = []
@@ -56,7 +63,11 @@ class Search:
         return self._picked if self._request(0) else None
 
     def _request(self, at: int) -> bool:
-        """Satisfy this request and all later ones, using the first alternative that works."""
+        """Try to satisfy the requests from index `at` onwards, and return whether that
+        succeeded.
+
+        A request with alternatives uses the first alternative that leads to a solution.
+        """
         if at == len(self._requests):
             return True
         number, request = self._requests[at]

@@ -1,7 +1,7 @@
-"""Extended resources that are backed by DRA, through a generated ResourceClaim. Pure.
+"""Extended resources that are backed by DRA, through a generated ResourceClaim.
 
 A DeviceClass names the extended resource that its devices provide. No claim is needed on a node
-that provides the resource through a device plugin.
+that provides the resource through a device plugin. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ def device_class(resource: str, catalog: Catalog) -> str:
 
 
 def claim(pod: PodInfo, requests: Sequence[Object]) -> Object:
-    """Build the generated claim. It is named after the pod's UID until it is created."""
+    """Build the ResourceClaim for a pod's extended resources.
+
+    The pod's UID serves as a placeholder name until the claim is created.
+    """
     owner = {"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid}
     metadata = {
         "name": f"<{pod.uid}>",
@@ -67,7 +70,11 @@ def is_claim_of(pod: PodInfo, claim: Object) -> bool:
 
 @dataclass(frozen=True)
 class _Container:
-    """A container. `ends` marks a regular init container, whose devices later ones can reuse."""
+    """A container and its position in the pod.
+
+    `ends` is true for a regular init container, which exits before later containers start and can
+    therefore share their devices.
+    """
 
     number: int
     given: Object
@@ -119,10 +126,10 @@ def requests_and_mappings(
 def _of_init_containers(
     asking: Iterable[_Container], resource: str, of_class: str, lasting: Mapping[int, Object]
 ) -> tuple[list[Object], list[Object]]:
-    """Return the requests and mappings for init containers.
+    """Return the device requests and container mappings for a pod's init containers.
 
-    They reuse the devices of later containers. Any extra devices are requested only once, because
-    init containers run one after another.
+    Init containers reuse the devices of later containers. Any extra devices are requested only
+    once, because init containers run one after another.
     """
     found: list[tuple[_Container, list[Object], int]] = []
     for container in asking:
@@ -144,7 +151,10 @@ def _of_init_containers(
 def _lent(
     container: _Container, resource: str, lasting: Mapping[int, Object]
 ) -> tuple[list[Object], int]:
-    """Return the later containers' requests that a container can reuse, and its shortfall."""
+    """Find the device requests of later containers that an init container can reuse.
+
+    Return those requests and the number of devices that the init container still needs.
+    """
     lent, left = [], container.count(resource)
     for number, request in lasting.items():
         if number > container.number and left > 0:

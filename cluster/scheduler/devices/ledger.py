@@ -1,4 +1,7 @@
-"""Tracks the allocated devices, shared counters and consumed capacity. Pure."""
+"""Tracks the allocated devices, shared counters and consumed capacity.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +15,16 @@ from cluster.scheduler.devices.pools import Amounts, Device, Identity
 
 
 class Ledger:
-    """The usage of devices.
+    """Records which devices are allocated and how much of their capacity is consumed.
 
-    A device belongs to one claim or, if it allows multiple allocations, to as many as fit its
-    capacity. It consumes its counters once in both cases.
+    A device normally belongs to one claim. A device that allows multiple allocations can belong to
+    as many claims as its capacity permits. In both cases, it consumes shared counters only once.
     """
 
     def __init__(
         self, taken: Iterable[tuple[Identity, Amounts]], published: Iterable[Device]
     ) -> None:
-        """`taken` holds the allocated devices, each with the capacity that its claim consumes."""
+        """Create a ledger from `taken`, the allocated devices and their consumed capacity."""
         self._users: Counter[Identity] = Counter()
         self._spent: Counter[tuple[str, ...]] = Counter()
         known = {device.identity: device for device in published}
@@ -84,7 +87,10 @@ def share(device: Device, asked: Object) -> Amounts | None:
 
 
 def _rounded(asked: str | None, given: Mapping[str, Any]) -> int | None:
-    """Apply a capacity's requestPolicy. Without a request or a default, all of it is used."""
+    """Return the capacity that a request consumes after applying the device's requestPolicy.
+
+    Without a requested amount or a default, the device's entire capacity is consumed.
+    """
     policy: Mapping[str, Any] = given.get("requestPolicy") or {}
     if asked is None:
         return quantity.parse(policy.get("default") or given["value"])

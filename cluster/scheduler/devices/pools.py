@@ -1,4 +1,7 @@
-"""Reads devices from ResourceSlices, using the latest complete generation of each pool. Pure."""
+"""Reads devices from ResourceSlices, using the latest complete generation of each pool.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -73,10 +76,10 @@ def devices(slices: Iterable[Object]) -> list[Device]:
 
 
 def _limits(slices: Iterable[Object]) -> Counted:
-    """Return the counter capacities.
+    """Return the capacity of each shared counter that the slices declare.
 
-    Counters belong to the slice that declares them or, if that slice has no devices (as after
-    Kubernetes 1.34), to the whole pool.
+    A counter is scoped to the slice that declares it. If that slice has no devices, which is the
+    layout after Kubernetes 1.34, the counter is scoped to the whole pool.
     """
     found = {}
     for each in slices:
@@ -102,7 +105,7 @@ def _counter(slice_: Object, group: str, name: str) -> tuple[str, ...]:
 
 
 def _complete(slices: Sequence[Object]) -> Sequence[Object]:
-    """Return the slices of a pool's latest generation, or none if any is missing."""
+    """Return the slices of a pool's latest generation, or an empty list if some are missing."""
     newest = max(each["spec"]["pool"].get("generation", 0) for each in slices)
     found = [s for s in slices if s["spec"]["pool"].get("generation", 0) == newest]
     wanted = found[0]["spec"]["pool"].get("resourceSliceCount", 1)
@@ -111,7 +114,7 @@ def _complete(slices: Sequence[Object]) -> Sequence[Object]:
 
 
 def usable_on(view: View, place: Object) -> Mask:
-    """Return the nodes that can use a device with this `place`."""
+    """Return the nodes that can use a device, given its nodeName, nodeSelector or allNodes."""
     if place.get("allNodes"):
         return view.all()
     if place.get("nodeName"):

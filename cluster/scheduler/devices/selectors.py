@@ -1,4 +1,4 @@
-"""Evaluates CEL device selectors. Pure."""
+"""Evaluates CEL device selectors. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.scheduler.devices.pools import Device
 
 
 class Domains(dict[str, Any]):
-    """A map in which an unknown domain is empty instead of missing."""
+    """A CEL map keyed by domain, which returns an empty map for an unknown domain."""
 
     def __contains__(self, key: object) -> bool:
         return isinstance(key, str)
@@ -22,7 +22,10 @@ class Domains(dict[str, Any]):
 
 
 def selects(expression: str, device: Device) -> bool:
-    """Evaluate a selector. Raises CelError, also if the result is not a boolean."""
+    """Evaluate a CEL selector for a device.
+
+    Raises CelError if the evaluation fails or the result is not a boolean.
+    """
     answer = compiled(expression).evaluate({"device": described(device)}, Meter(MAX_COST))
     if not isinstance(answer, bool):
         raise CelError(f"CEL expression must return bool: {expression}")
@@ -30,7 +33,7 @@ def selects(expression: str, device: Device) -> bool:
 
 
 def described(device: Device) -> Object:
-    """Build the `device` variable. Unqualified names belong to the driver's domain."""
+    """Build the CEL variable `device`. Unqualified names are placed in the driver's domain."""
     return {
         "driver": device.driver,
         "attributes": _by_domain(device, "attributes", _attribute),

@@ -1,4 +1,7 @@
-"""Schedules many pods in sequence, each seeing the placements before it. Pure."""
+"""Schedules a batch of pods in order, taking earlier placements into account.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,11 @@ from cluster.scheduler.model.pod_info import PodInfo
 
 @dataclass
 class Outcome:
-    """The node of each bound pod (`bindings`) and the decision for each `failed` pod, by UID."""
+    """The result of scheduling a batch of pods, keyed by pod UID.
+
+    `bindings` holds the node of each scheduled pod, and `failed` holds the decision for each
+    unschedulable pod.
+    """
 
     bindings: dict[str, str] = field(default_factory=dict)
     failed: dict[str, Decision] = field(default_factory=dict)

@@ -1,6 +1,7 @@
-"""The scheduling cycle: filters exclude nodes, and scores rank the rest. Pure.
+"""The scheduling cycle: filters exclude nodes, and scores rank the rest.
 
-The same pods, columns and tie-breaking choices always give the same decisions.
+The same pods, columns and tie-breaking choices always give the same decisions. This module performs
+no I/O.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def first(count: int) -> int:
 
 
 class Cycle:
-    """Decides for the pods of one profile. It only reads the columns; the caller updates them."""
+    """Chooses nodes for the pods of one profile. It reads the columns but never updates them."""
 
     def __init__(
         self,
@@ -66,7 +67,11 @@ class Cycle:
         evaluation: Evaluation | None,
         more: Scores | None = None,
     ) -> Decision:
-        """Pick the best of one or more feasible nodes. `more` holds additional scores."""
+        """Pick the highest-scoring feasible node.
+
+        At least one node must be feasible. `more` holds additional scores, which are added to those
+        of the plugins.
+        """
         count = int(np.count_nonzero(feasible))
         if nominated := self._nominated(pod, feasible):
             return Decision(nominated, count)
@@ -87,7 +92,11 @@ class Cycle:
     # Filters
 
     def feasible(self, pod: PodInfo) -> tuple[Mask, Evaluation | None, Refused | None]:
-        """Return the nodes that pass all filters. The mask is meaningless after a refusal."""
+        """Return a mask of the nodes that pass all filters, the cached evaluation and any
+        refusal.
+
+        If a PreFilter plugin refuses the pod, the mask is meaningless.
+        """
         only, refused = self._pre_filter(pod)
         if refused is not None:
             return np.zeros(len(self.columns), np.bool_), None, refused
@@ -101,7 +110,10 @@ class Cycle:
         return result, evaluation, None
 
     def _pre_filter(self, pod: PodInfo) -> tuple[frozenset[str] | None, Refused | None]:
-        """Return the set of candidate nodes (None for all), or a refusal."""
+        """Run the PreFilter plugins, and return the candidate nodes and any refusal.
+
+        The set of candidates is None if all nodes are candidates.
+        """
         only: frozenset[str] | None = None
         for plugin in self.profile.pre_filters:
             answer = plugin.pre_filter(self.columns, pod)
@@ -121,7 +133,11 @@ class Cycle:
         return result
 
     def _fits_on(self, pod: PodInfo, only: frozenset[str]) -> Mask:
-        """Filter a few nodes without the cache, which would not help DaemonSet pods."""
+        """Run the filters on a few named nodes, bypassing the evaluation cache.
+
+        This suits DaemonSet pods, which each target a different node and so cannot share cached
+        results.
+        """
         result = self.columns.table.mask(only)
         rows = np.flatnonzero(result)
         filters = [p for p in self.profile.filters if p.filters(pod, self.columns)]
@@ -134,7 +150,7 @@ class Cycle:
         return [p for p in found if p.scope is not Scope.NODE and p.filters(pod, self.columns)]
 
     def _leave_room(self, pod: PodInfo, feasible: Mask) -> None:
-        """Exclude the nodes on which the pod does not fit together with their nominated pods."""
+        """Exclude the nodes on which the pod would not fit if their nominated pods were running."""
         rows = self.columns.rows
         before = self.nominations.before(pod)
         before = {n: pods for n, pods in before.items() if n in rows and feasible[rows[n]]}
@@ -221,7 +237,10 @@ class Cycle:
             diagnosis.plugins.add(plugin)
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis) -> Nomination | None:
-        """Return the first nomination with a node, or the combined messages of all plugins."""
+        """Run the PostFilter plugins until one of them nominates a node.
+
+        If none does, return a nomination that has no node and contains the messages of all plugins.
+        """
         messages, keeps = [], False
         for plugin in self.profile.post_filters if diagnosis.node_count else ():
             nomination = plugin.post_filter(self, pod, diagnosis)

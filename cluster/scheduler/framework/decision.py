@@ -1,4 +1,4 @@
-"""The outcome of a scheduling cycle: a node, or a diagnosis in upstream's wording."""
+"""The result types of a scheduling cycle. Failure messages use kube-scheduler's wording."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ NO_VICTIMS = "No preemption victims found for incoming pod"
 
 @dataclass
 class Diagnosis:
-    """Why no node fits. `resolvable` marks the nodes where preemption could help."""
+    """The reasons why a pod fits on no node.
+
+    `resolvable` marks the nodes on which preemption could help.
+    """
 
     node_count: int
     reasons: Counter[str] = field(default_factory=Counter)
@@ -42,8 +45,10 @@ def histogram(reasons: Iterable[tuple[str, int]]) -> str:
 
 @dataclass(frozen=True)
 class Candidate:
-    """A node where preemption would work, its `victims` (most important first) and the number of
-    disruption budget `violations`.
+    """A node on which preemption would make room for a pod.
+
+    `victims` lists the pods to evict, most important first. `violations` is the number of
+    PodDisruptionBudget violations.
     """
 
     node: str
@@ -53,10 +58,10 @@ class Candidate:
 
 @dataclass(frozen=True)
 class Nomination:
-    """A node and the victims to evict from it, or no node and a message.
+    """The result of preemption: a node and its victims, or a message that explains the failure.
 
-    Without a node, `keeps` leaves the pod's earlier nomination in place. `candidates` holds all
-    suitable nodes, for extenders to filter.
+    If there is no node and `keeps` is set, the pod keeps its earlier nomination. `candidates` holds
+    all suitable nodes, so that extenders can filter them.
     """
 
     node: str = ""
@@ -68,7 +73,7 @@ class Nomination:
 
 @dataclass(frozen=True)
 class Decision:
-    """The chosen `node`, or "" if there is none, and the number of feasible nodes."""
+    """The result of a scheduling cycle. `node` is "" if the pod is unschedulable."""
 
     node: str = ""
     feasible_count: int = 0

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Handle:
-    """The facilities that binding plugins can use."""
+    """Gives binding plugins access to the cluster state, the API client and the binder."""
 
     columns: Columns
     client: Client
@@ -27,13 +27,16 @@ class Handle:
 
 
 class Unbindable(Exception):
-    """The pod cannot be bound now. The reason goes into its condition, and it is retried."""
+    """The pod cannot be bound now. The reason is reported in its condition before a retry."""
 
 
 class ReservePlugin(Plugin, ABC):
     @abstractmethod
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Reserve what the pod will use, so that later decisions see it. Raises Unbindable."""
+        """Reserve the pod's resources in memory, so that later scheduling decisions see them.
+
+        Raises Unbindable.
+        """
 
     @abstractmethod
     def unreserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
@@ -59,7 +62,10 @@ class PreBindPlugin(Plugin, ABC):
 class BindPlugin(Plugin, ABC):
     @abstractmethod
     async def bind(self, handle: Handle, pod: PodInfo, node: str) -> bool | None:
-        """Return True if bound, False if certainly not, or None to leave it to the next plugin."""
+        """Bind the pod, and return whether that succeeded.
+
+        Return None to let the next plugin bind the pod.
+        """
 
 
 class PostBindPlugin(Plugin, ABC):

@@ -28,10 +28,10 @@ def passing(view: View, pod: PodInfo, filters: Iterable[FilterPlugin]) -> Mask:
 
 
 class Evaluation:
-    """Cached results.
+    """The cached filter and score results on all nodes for pods with the same signature.
 
-    `fits` marks the nodes that pass the filters with scope NODE and PODS. `raw` holds scores by
-    plugin name, and `total` the weighted sum of the scores that need no normalization.
+    `fits` marks the nodes that pass the filters with scope NODE and PODS. `raw` holds the scores by
+    plugin name, and `total` holds the weighted sum of the scores that need no normalization.
     """
 
     def __init__(self, columns: Columns, profile: Profile, pod: PodInfo) -> None:
@@ -104,7 +104,7 @@ class Evaluation:
 
 
 class Evaluations:
-    """The most recent evaluations by pod signature. A DeviceClass change invalidates them."""
+    """A cache of recent evaluations, keyed by pod signature. Any DeviceClass change clears it."""
 
     limit = 128
 

@@ -41,7 +41,10 @@ Events = frozenset[tuple[str, str]]
 
 
 def events(**kinds: str) -> Events:
-    """Build a subscription: `events(nodes="add update", pods="delete")`. "__" means a dot."""
+    """Build a set of event subscriptions, as in `events(nodes="add update", pods="delete")`.
+
+    A double underscore in a keyword is replaced by a dot.
+    """
     return frozenset(
         (resource.replace("__", "."), kind)
         for resource, names in kinds.items()

@@ -1,4 +1,7 @@
-"""Gang scheduling: either enough pods of a group get nodes at once, or none does. Pure."""
+"""Gang scheduling: places a group's pods only if the minimum number of them fit.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

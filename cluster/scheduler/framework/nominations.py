@@ -1,4 +1,4 @@
-"""Nominated pods. Pods of equal or lower priority must leave room for them on their nodes."""
+"""Tracks nominated pods, whose resources are reserved against pods of equal or lower priority."""
 
 from __future__ import annotations
 

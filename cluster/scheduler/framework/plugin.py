@@ -1,6 +1,7 @@
 """The extension points of the scheduling cycle, and their result types.
 
-A plugin is a class with a `name`. It takes part in each extension point that it inherits from.
+A plugin is a class with a `name`. It implements an extension point by inheriting from the
+corresponding base class.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ MAX_SCORE = 100
 
 
 class Scope(Enum):
-    """What a plugin's result depends on besides the pod. Results are cached until that changes."""
+    """The cluster state on which a plugin's result depends.
+
+    The result for a pod is cached until that state changes.
+    """
 
     NODE = "the node"
     PODS = "the node and the pods on it"
@@ -47,7 +51,10 @@ class Plugin:
     """The events for which `helps` is called, or None for all events."""
 
     def signature(self, pod: PodInfo) -> Hashable:
-        """Return all pod fields that results depend on. Unused with scope CLUSTER."""
+        """Return a cache key made of all pod fields that affect this plugin's results.
+
+        This method is not used for plugins with scope CLUSTER.
+        """
         return pod.uid
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
@@ -67,12 +74,15 @@ class PreEnqueuePlugin(Plugin, ABC):
 class QueueSortPlugin(Plugin, ABC):
     @abstractmethod
     def key(self, pod: PodInfo, since_s: float) -> Any:
-        """Return a sort key; lower goes first. `since_s` is when the pod was first queued."""
+        """Return a pod's sort key, lowest first. `since_s` is when the pod was first queued."""
 
 
 @dataclass(frozen=True)
 class Refused:
-    """No node fits. Preemption cannot help unless `resolvable` is set."""
+    """A PreFilter result that rejects all nodes.
+
+    Preemption is tried only if `resolvable` is set.
+    """
 
     reason: str
     resolvable: bool = False
@@ -80,7 +90,7 @@ class Refused:
 
 @dataclass(frozen=True)
 class Only:
-    """The only candidate nodes. Other nodes are not evaluated."""
+    """A PreFilter result that restricts a pod to these nodes. Other nodes are not evaluated."""
 
     nodes: frozenset[str]
 
@@ -111,7 +121,11 @@ class FilterPlugin(Plugin, ABC):
     def filter(self, view: View, pod: PodInfo) -> Iterable[Rejection]: ...
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Queueing hint: with scope NODE, retry only if the event's node now passes the filter."""
+        """Return whether the event may make the pod schedulable (a queueing hint).
+
+        For a plugin with scope NODE, this is true only if the added or updated node now passes the
+        filter.
+        """
         if self.scope is not Scope.NODE:
             return True
         return event.is_("nodes", "add", "update") and self.fits(event, columns, pod)
@@ -145,7 +159,10 @@ class PostFilterPlugin(Plugin, ABC):
 
 
 class ScorePlugin(Plugin, ABC):
-    """A scoring plugin. With `normalizes`, raw scores are scaled to 0..100 over feasible nodes."""
+    """A plugin that scores nodes.
+
+    If `normalizes` is set, the raw scores of the feasible nodes are scaled to the range 0 to 100.
+    """
 
     normalizes: ClassVar[bool] = False
 
@@ -176,7 +193,7 @@ class GroupPlugin(Plugin, ABC):
 
 
 def normalized(raw: Scores, feasible: Mask, *, reverse: bool = False) -> Scores:
-    """Scale scores to 0..100 by the highest feasible one, like DefaultNormalizeScore."""
+    """Scale scores so that the best feasible node gets 100, like DefaultNormalizeScore."""
     highest = int(raw.max(where=feasible, initial=0))
     if highest == 0:
         return np.full(len(raw), MAX_SCORE if reverse else 0, np.int64)

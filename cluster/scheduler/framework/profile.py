@@ -48,7 +48,11 @@ POINTS: dict[str, type[Plugin]] = {
 
 @dataclass(frozen=True)
 class Profile:
-    """The ordered plugins of each extension point (`points`), and score `weights` by name."""
+    """A scheduling profile.
+
+    `points` holds the ordered plugins of each extension point, and `weights` holds the score
+    weights by plugin name.
+    """
 
     name: str
     points: dict[str, tuple[Plugin, ...]]

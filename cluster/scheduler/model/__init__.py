@@ -1,1 +1,1 @@
-"""A pod's scheduling requirements, parsed once into plain values. Nodes are not known here."""
+"""Parses a pod's scheduling requirements into plain values, independently of any node."""

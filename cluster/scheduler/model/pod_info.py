@@ -1,4 +1,4 @@
-"""The pod fields that determine where it can run, parsed once."""
+"""Extracts the pod fields that determine where a pod can run, so that they are parsed only once."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ from cluster.scheduler.model.terms import Affinity
 
 @dataclass(frozen=True, eq=False)
 class PodInfo:
-    """A parsed pod. `requests` includes overhead, and `scored` includes default requests."""
+    """A pod with its scheduling requirements parsed.
+
+    `requests` includes the pod overhead. `scored` holds the requests used for scoring, with
+    defaults for missing CPU and memory requests.
+    """
 
     pod: Object
     uid: str
@@ -69,7 +73,7 @@ class PodInfo:
 
     @cached_property
     def wanted(self) -> tuple[tuple[str, int], ...]:
-        """`requests` as a hashable value."""
+        """The pod's resource requests as a hashable tuple."""
         return tuple(sorted(self.requests.items()))
 
     @cached_property
@@ -78,7 +82,7 @@ class PodInfo:
         return self.namespace, frozenset(self.labels.items()), self.terminating
 
     def counts_like(self, other: PodInfo) -> bool:
-        """Whether both pods affect a node identically, so that accounting need not change."""
+        """Whether both pods use a node in the same way, so that the node's totals stay valid."""
         return (
             self.kind == other.kind
             and self.requests == other.requests
@@ -91,7 +95,10 @@ class PodInfo:
 
 
 def _claims(metadata: Object, spec: Object) -> list[str]:
-    """Return the keys of named claims and of ephemeral volumes' claims (POD-VOLUME)."""
+    """Return the keys of the pod's PersistentVolumeClaims, including those of ephemeral volumes.
+
+    The claim of an ephemeral volume is named POD-VOLUME.
+    """
     found = []
     for volume in spec.get("volumes") or ():
         if named := volume.get("persistentVolumeClaim"):

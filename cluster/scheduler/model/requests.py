@@ -1,4 +1,4 @@
-"""Computes the resources that a pod requests from a node. Pure."""
+"""Computes the resources that a pod requests from a node. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -55,9 +55,9 @@ def _of_container(
 def _asked_or_actual(
     asked: Mapping[str, str] | None, actual: Amounts | None, refused: bool
 ) -> Amounts:
-    """Return the larger of the desired and actual requests during a resize.
+    """Return the larger of the desired and actual requests during an in-place resize.
 
-    An infeasible (`refused`) resize does not count.
+    If the resize is infeasible (`refused`), only the actual requests are returned.
     """
     if not actual:
         return amounts(asked)

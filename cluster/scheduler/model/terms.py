@@ -1,4 +1,4 @@
-"""Parses pod affinity and anti-affinity terms. Pure."""
+"""Parses pod affinity and anti-affinity terms. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -83,7 +83,11 @@ def _preferred(pod: Object, given: Object, sign: int) -> Iterable[WeightedTerm]:
 
 
 def term_of(pod: Object, term: Object) -> Term:
-    """Parse a term. Without namespaces or a selector for them, the pod's own applies."""
+    """Parse a pod affinity term.
+
+    If the term has neither namespaces nor a namespace selector, it applies to the pod's own
+    namespace.
+    """
     metadata = pod["metadata"]
     names = frozenset(term.get("namespaces") or ())
     chosen = term.get("namespaceSelector")

@@ -1,1 +1,1 @@
-"""The scheduling plugins, one per file, under upstream's names."""
+"""The scheduling plugins. Each has its own file and the same name as in kube-scheduler."""

@@ -1,4 +1,7 @@
-"""Builds plugins from their KubeSchedulerConfiguration arguments. Pure; raises ValueError."""
+"""Builds plugins from their KubeSchedulerConfiguration arguments.
+
+Invalid arguments raise ValueError.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,10 @@ def _camel(name: str) -> str:
 
 
 def _shape(given: Arguments) -> tuple[tuple[int, int], ...]:
-    """Parse a shape. Utilization must increase within 0..100, and scores are in 0..10."""
+    """Parse the points of a RequestedToCapacityRatio shape.
+
+    Utilization values must be increasing and between 0 and 100. Scores must be between 0 and 10.
+    """
     points = [(int(p["utilization"]), int(p["score"])) for p in given.get("shape") or ()]
     if not points:
         raise ValueError("requestedToCapacityRatio: at least one point must be specified")
@@ -77,7 +83,10 @@ def node_resources_balanced(given: Arguments) -> NodeResourcesBalancedAllocation
 
 
 def pod_topology_spread(given: Arguments) -> PodTopologySpread:
-    """Build the plugin. `defaultingType: List` uses the given constraints, even if empty."""
+    """Build the PodTopologySpread plugin.
+
+    With `defaultingType: List`, the given default constraints are used even if the list is empty.
+    """
     constraints = given.get("defaultConstraints") or []
     if given.get("defaultingType", "System") != "List":
         if constraints:
@@ -105,7 +114,7 @@ def volume_binding(given: Arguments) -> VolumeBinding:
 
 
 def dynamic_resources(given: Arguments) -> DynamicResources:
-    """Build the plugin. Its timeouts are durations such as 10s."""
+    """Build the DynamicResources plugin. Its timeouts are durations such as "10s"."""
     found = {name: parse_duration(str(text)).seconds for name, text in given.items()
              if name in ("filterTimeout", "bindingTimeout")}  # fmt: skip
     if found.get("filterTimeout", 0) < 0:

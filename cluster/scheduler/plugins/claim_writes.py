@@ -20,16 +20,17 @@ _TRIES = 10
 
 
 def is_waiting(claim: Object, told: Object) -> bool:
-    """Whether the claim that the API reported predates our allocation."""
+    """Whether `told`, the API's version of the claim, does not show our allocation yet."""
     metadata = told["metadata"]
     same = metadata.get("uid") == claim["metadata"].get("uid")
     return same and not metadata.get("deletionTimestamp") and not allocation(told)
 
 
 async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
-    """Write the pod's reservation of a claim. Raises Unbindable or ApiError.
+    """Add the pod to a claim's `reservedFor` in the API. Raises Unbindable or ApiError.
 
-    Other pods may reserve it concurrently. The assumed claim is dropped after the first write.
+    Conflicts are retried, because other pods may reserve the claim concurrently. The assumed
+    version of the claim is discarded after the first write.
     """
     catalog = handle.columns.catalog
     is_written = all(meta.key(claim) != key for claim in catalog.assumed(CLAIMS))
@@ -51,10 +52,10 @@ async def reserve(handle: Handle, pod: PodInfo, key: str) -> None:
 
 
 async def _newer(handle: Handle, wanted: Object) -> tuple[Object | None, bool]:
-    """Reload a claim and add our allocation if it has none.
+    """Fetch the latest version of a claim, and add our allocation if it is unallocated.
 
-    Returns the claim and whether its allocation is already stored. The claim is None if it is gone
-    or has other devices.
+    Return the claim and whether its allocation is already stored in the API. The claim is None if
+    it was deleted or has been allocated different devices.
     """
     metadata = wanted["metadata"]
     told = await handle.client.find(CLAIMS, metadata["name"], metadata["namespace"])
@@ -131,7 +132,9 @@ async def until_ready(handle: Handle, key: str, timeout_s: float) -> None:
 
 
 def binding(claim: Object) -> tuple[str, list[str]]:
-    """Return the reason why a device failed to bind, and the conditions still pending."""
+    """Return why a claim's device failed to bind, if one did, and the pending binding
+    conditions.
+    """
     told = {
         claim_devices.identity(d): _true(d)
         for d in (claim.get("status") or {}).get("devices") or ()

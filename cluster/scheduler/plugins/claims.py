@@ -1,4 +1,4 @@
-"""Looks up a pod's PersistentVolumeClaims and their volumes. Pure."""
+"""Looks up a pod's PersistentVolumeClaims and their volumes. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def is_bound(claim: Object) -> bool:
 
 
 def waits_for_consumer(claim: Object, catalog: Catalog) -> bool:
-    """Whether binding waits for a pod. A claim that names its volume binds immediately."""
+    """Whether a claim's binding is delayed until a pod is scheduled (WaitForFirstConsumer).
+
+    A claim that names its volume is never delayed.
+    """
     storage_class = catalog.get(CLASSES, class_of(claim)) or {}
     late = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
     return late and not claim["spec"].get("volumeName")
@@ -61,7 +64,7 @@ def _ephemeral(pod: PodInfo) -> set[str]:
 
 
 def claims_of(pod: PodInfo, catalog: Catalog) -> Iterable[Object]:
-    """Yield those of the pod's claims that exist."""
+    """Yield the pod's PersistentVolumeClaims, skipping any that do not exist."""
     for key in pod.claims:
         claim = catalog.get(CLAIMS, key)
         if claim is not None:

@@ -19,7 +19,10 @@ BUDGETS = "poddisruptionbudgets.policy"
 
 
 class DefaultPreemption(PostFilterPlugin):
-    """Arguments: minCandidateNodesPercentage and minCandidateNodesAbsolute."""
+    """Preempts lower-priority pods when a pod is unschedulable.
+
+    The plugin's arguments are minCandidateNodesPercentage and minCandidateNodesAbsolute.
+    """
 
     name = "DefaultPreemption"
 
@@ -47,7 +50,11 @@ class DefaultPreemption(PostFilterPlugin):
     def _find(
         self, dry_run: DryRun, names: Sequence[str], rows: NDArray[np.intp]
     ) -> list[Candidate]:
-        """Collect candidates until there are enough and at least one violates no budget."""
+        """Collect preemption candidates.
+
+        The search stops when enough nodes have been found and at least one of them violates no
+        PodDisruptionBudget.
+        """
         if not dry_run.anybody_lower(len(rows)):
             return []
         enough = max(len(rows) * self._least_percent // 100, self._least)

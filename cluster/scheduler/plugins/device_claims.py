@@ -1,4 +1,7 @@
-"""Looks up a pod's ResourceClaims and builds their allocated form. Pure."""
+"""Looks up a pod's ResourceClaims and builds their allocation results.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def names(pod: PodInfo) -> Iterable[str]:
 
 
 def claims_of(pod: PodInfo, catalog: Catalog) -> list[Object]:
-    """Return those of the pod's claims that exist."""
+    """Return the pod's ResourceClaims, skipping any that do not exist."""
     found = (catalog.get(CLAIMS, f"{pod.namespace}/{claim}") for claim in names(pod) if claim)
     return [claim for claim in found if claim is not None]
 
@@ -78,7 +81,7 @@ def taken(catalog: Catalog, pod: PodInfo) -> Iterable[tuple[Identity, Amounts]]:
 def allocated(
     claim: Object, number: int, picked: Sequence[ChosenDevice], node: str, find_class: FindClass
 ) -> Object:
-    """Return the claim with its allocation. `number` is its index in the search."""
+    """Return a copy of the claim with its allocation. `number` is the claim's search index."""
     mine = [each for each in picked if each.claim == number]
     results = []
     for each in mine:
@@ -108,7 +111,7 @@ def _terms(claim: Object, picked: ChosenDevice) -> Object:
 
 
 def _chosen(claim: Object, picked: set[str]) -> Iterable[tuple[str, Object]]:
-    """Yield the name and terms of each request, or of its chosen alternative."""
+    """Yield the name and spec of each device request, or of the alternative chosen for it."""
     for request in (claim["spec"].get("devices") or {}).get("requests") or ():
         if "exactly" in request:
             yield request["name"], request["exactly"]
@@ -118,7 +121,7 @@ def _chosen(claim: Object, picked: set[str]) -> Iterable[tuple[str, Object]]:
 
 
 def _configs(claim: Object, picked: set[str], find_class: FindClass) -> list[Object]:
-    """Return the driver configs: those of the classes, then the claim's applicable ones."""
+    """Return an allocation's driver configs: DeviceClass configs first, then the claim's own."""
     chosen = dict(_chosen(claim, picked))
     by_class: dict[str, list[str]] = {}
     for name, terms in chosen.items():
@@ -136,7 +139,10 @@ def _configs(claim: Object, picked: set[str], find_class: FindClass) -> list[Obj
 
 
 def _share(claim: Object, number: int, picked: ChosenDevice) -> Object:
-    """Return a shared device's consumed capacity and a `shareID` from the claim's UID."""
+    """Return the consumed capacity and `shareID` for a shared device.
+
+    The ID is derived from the claim's UID.
+    """
     capacity = picked.device.capacity
     consumed = {
         name: quantity.format(amount, binary=str(capacity[name]["value"]).endswith("i"))
@@ -147,7 +153,7 @@ def _share(claim: Object, number: int, picked: ChosenDevice) -> Object:
 
 
 def _selector(picked: Sequence[ChosenDevice], node: str) -> Object | None:
-    """Return a node selector for where the devices are available, or None for all nodes."""
+    """Return a selector for the nodes that can use the devices, or None if all nodes can."""
     places = [each.device.place for each in picked]
     bound = any(each.device.given.get("bindsToNode") for each in picked)
     if bound or any(place.get("nodeName") for place in places):

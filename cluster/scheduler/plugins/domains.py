@@ -1,4 +1,8 @@
-"""Sums over topology domains, the sets of nodes with the same value of a label. Pure."""
+"""Aggregates per-node values by topology domain.
+
+A topology domain is a set of nodes that have the same value for a label. This module performs no
+I/O.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ def per_domain(domain: Domain, counts: Numbers) -> Numbers:
 
 
 def present(domain: Domain, nodes: NDArray[np.bool_]) -> NDArray[np.bool_]:
-    """Return, by domain ID, whether the domain contains one of the nodes."""
+    """Return a mask, indexed by domain ID, of the domains that contain any of the given nodes."""
     result = np.zeros(_size(domain), np.bool_)
     result[domain[nodes]] = True
     result[0] = False
@@ -29,7 +33,7 @@ def present(domain: Domain, nodes: NDArray[np.bool_]) -> NDArray[np.bool_]:
 
 
 def spread_out(sums: Numbers, domain: Domain) -> Numbers:
-    """Expand an array by domain to an array by node."""
+    """Convert per-domain values to per-node values, giving each node its domain's value."""
     return sums[domain]
 
 

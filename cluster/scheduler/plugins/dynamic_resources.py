@@ -48,10 +48,10 @@ Classes = tuple[tuple[str, str], ...]
 
 
 class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin, PreBindPlugin):
-    """Arguments: bindingTimeout.
+    """Allocates devices for a pod's ResourceClaims. The plugin's argument is bindingTimeout.
 
-    The device search is limited by steps instead of by filterTimeout, so that its result is the
-    same on every host.
+    The device search is limited by a number of steps instead of by filterTimeout, so that its
+    result does not depend on the speed of the host.
     """
 
     name = "DynamicResources"
@@ -117,9 +117,9 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
     def _search(
         self, view: View, pod: PodInfo, claims: Sequence[Object]
     ) -> list[list[ChosenDevice] | None]:
-        """Return each node's devices for these claims. Raises CelError.
+        """Return the devices that each node would allocate to these claims. Raises CelError.
 
-        Nodes with the same devices share one search.
+        Nodes that have access to the same devices share one search.
         """
         catalog = view.columns.catalog
         published = self._published(view.columns)
@@ -144,7 +144,9 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return any(map(_has_choice, _waiting(pod, columns.catalog)))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Prefer nodes that satisfy the claims' earlier alternatives."""
+        """Score nodes higher if they satisfy earlier entries of the claims' `firstAvailable`
+        lists.
+        """
         found = np.zeros(len(view), np.int64)
         claims, rows = _waiting(pod, view.columns.catalog), np.flatnonzero(feasible)
         picked = self._search(
@@ -181,7 +183,7 @@ class DynamicResources(PreFilterPlugin, FilterPlugin, ScorePlugin, ReservePlugin
         return self._answers[key]
 
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Assume the allocation, so that later pods see the devices as taken."""
+        """Record the claims' allocations in memory, so that later pods see the devices as taken."""
         if not self.filters(pod, columns):
             return
         catalog = columns.catalog

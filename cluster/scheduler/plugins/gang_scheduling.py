@@ -20,7 +20,7 @@ class GangScheduling(GroupPlugin):
     events = events(nodes="add update", pods="pending delete update")
 
     def group(self, pod: PodInfo) -> Group | None:
-        """Return the pod's group. An invalid minimum counts as 1."""
+        """Return the pod's group, or None. An invalid minimum group size is treated as 1."""
         name, least = pod.labels.get(NAME), pod.labels.get(LEAST, "1")
         if not name:
             return None

@@ -21,7 +21,10 @@ class ImageLocality(ScorePlugin):
         return any(image in columns.images for image in _images(pod))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Score by image size. Rare images count less, so that pods do not pile onto few nodes."""
+        """Score nodes by the total size of the pod's images that they already have.
+
+        An image that few nodes have counts less, so that pods do not concentrate on those nodes.
+        """
         total = np.zeros(len(view.columns), np.int64)
         images = [*_images(pod)]
         for image in images:

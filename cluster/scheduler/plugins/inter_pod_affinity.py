@@ -21,7 +21,10 @@ EXISTING = "node(s) didn't satisfy existing pods anti-affinity rules"
 
 
 class InterPodAffinity(FilterPlugin, ScorePlugin):
-    """Arguments: hardPodAffinityWeight, ignorePreferredTermsOfExistingPods."""
+    """Filters and scores nodes by pod affinity and anti-affinity.
+
+    The plugin's arguments are hardPodAffinityWeight and ignorePreferredTermsOfExistingPods.
+    """
 
     name = "InterPodAffinity"
     events = events(nodes="add update", pods="add update delete")
@@ -69,7 +72,10 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         return view.take(total)
 
     def normalize(self, raw: Scores, feasible: Mask) -> Scores:
-        """Scale feasible scores to 0..100, in floating point and truncated, as upstream."""
+        """Scale the scores of feasible nodes to the range 0 to 100.
+
+        The calculation uses floating point and truncates the result, as kube-scheduler does.
+        """
         low = int(raw.min(where=feasible, initial=np.iinfo(np.int64).max))
         span = int(raw.max(where=feasible, initial=np.iinfo(np.int64).min)) - low
         if span <= 0:
@@ -77,7 +83,11 @@ class InterPodAffinity(FilterPlugin, ScorePlugin):
         return (MAX_SCORE * ((raw - low) / span)).astype(np.int64)
 
     def helps(self, pod: PodInfo, event: ClusterEvent, columns: Columns) -> bool:
-        """Queueing hint: retry when a required pod is added or a conflicting pod is removed."""
+        """Return whether the event may make the pod schedulable (a queueing hint).
+
+        Examples are the addition of a pod that matches an affinity term and the removal of a
+        conflicting pod.
+        """
         if event.is_("nodes", "add", "update"):
             return True
         if event.resource != "pods":
@@ -98,9 +108,10 @@ def _objections(columns: Columns, pod: PodInfo) -> list[Term]:
 
 
 def _near(columns: Columns, pod: PodInfo) -> Mask:
-    """Return the nodes whose domain, for each term, has a pod that matches all terms.
+    """Return the nodes that satisfy the pod's required affinity terms.
 
-    The first pod of a self-affine group may go to any node with the topology labels.
+    For each term, the node's topology domain must contain a pod that matches all terms. If no such
+    pod exists and the pod matches its own terms, any node with the topology labels qualifies.
     """
     terms = pod.affinity.required
     counts = columns.count(PodQuery(tuple(term.pods for term in terms)))
@@ -148,6 +159,9 @@ def _counts(columns: Columns, column: Column) -> Numbers:
 
 
 def _over(columns: Columns, term: Term, counts: Numbers) -> Numbers:
-    """Convert per-node counts to the totals of each node's domain, or 0 without the label."""
+    """Return, for each node, the sum of `counts` over the node's topology domain.
+
+    A node that lacks the term's topology label gets 0.
+    """
     domain = View(columns).values(term.topology_key)
     return spread_out(per_domain(domain, counts), domain)

@@ -1,4 +1,4 @@
-"""NodeAffinity: nodeSelector, required terms (filter) and preferred terms (score)."""
+"""NodeAffinity: filters and scores nodes by the pod's nodeSelector and node affinity."""
 
 from __future__ import annotations
 
@@ -29,7 +29,11 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 class NodeAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
-    """Arguments: addedAffinity, a NodeAffinity that applies to every pod of the profile."""
+    """Filters and scores nodes by nodeSelector and node affinity.
+
+    The argument addedAffinity is an additional node affinity that applies to every pod of the
+    profile.
+    """
 
     name = "NodeAffinity"
     events = events(nodes="add update")

@@ -14,7 +14,10 @@ from cluster.scheduler.plugins.node_resources_scores import is_scalar
 
 
 class NodeResourcesBalancedAllocation(ScorePlugin):
-    """Arguments: resources, a list of names. The default is cpu and memory."""
+    """Prefers nodes whose resources would be evenly used.
+
+    The argument `resources` lists the resources to compare, and defaults to CPU and memory.
+    """
 
     name = "NodeResourcesBalancedAllocation"
     scope = Scope.PODS
@@ -30,7 +33,7 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
         return any(pod.requests.get(name) for name in self._resources)
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Score 100 minus the standard deviation of the used fractions."""
+        """Score nodes from 0 to 100. A lower standard deviation of utilization scores higher."""
         shares, present = [], []
         for name in self._resources:
             if is_scalar(name) and not pod.requests.get(name):
@@ -45,7 +48,10 @@ class NodeResourcesBalancedAllocation(ScorePlugin):
 def _deviation(
     shares: Sequence[NDArray[np.float64]], present: Sequence[Mask]
 ) -> NDArray[np.float64]:
-    """Return the standard deviation over a node's resources: half the difference for two."""
+    """Return the standard deviation of each node's utilization across its resources.
+
+    For two resources, this is half their difference.
+    """
     if len(shares) == 2:
         both = present[0] & present[1]
         return np.where(both, np.abs(shares[0] - shares[1]) / 2, 0.0)

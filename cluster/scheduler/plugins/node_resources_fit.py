@@ -14,7 +14,10 @@ from cluster.scheduler.plugins.node_resources_scores import LeastAllocated, allo
 
 
 class NodeResourcesFit(FilterPlugin, ScorePlugin):
-    """Arguments: scoringStrategy, ignoredResources and ignoredResourceGroups."""
+    """Filters nodes by free resources and scores them by utilization.
+
+    The plugin's arguments are scoringStrategy, ignoredResources and ignoredResourceGroups.
+    """
 
     name = "NodeResourcesFit"
     events = events(

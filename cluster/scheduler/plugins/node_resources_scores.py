@@ -1,4 +1,4 @@
-"""The scoring strategies of NodeResourcesFit. Pure."""
+"""The scoring strategies of NodeResourcesFit. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ NATIVE = frozenset(["cpu", "memory", "ephemeral-storage", "pods"])
 
 
 def is_scalar(name: str) -> bool:
-    """Whether a resource is extended or huge pages, which count only for pods that request it."""
+    """Whether a resource is an extended resource or huge pages.
+
+    Such resources are scored only for pods that request them.
+    """
     return name not in NATIVE
 
 
@@ -46,7 +49,11 @@ class MostAllocated(LeastAllocated):
 
 @dataclass(frozen=True)
 class RequestedToCapacityRatio(LeastAllocated):
-    """Interpolates linearly in `shape`, a rising list of (utilization %, score 0..100)."""
+    """Scores nodes with a piecewise linear function of their utilization.
+
+    `shape` lists the function's points as (utilization in percent, score from 0 to 100), by
+    increasing utilization.
+    """
 
     shape: Sequence[tuple[int, int]] = ((0, 0), (100, 100))
 
@@ -71,7 +78,7 @@ class RequestedToCapacityRatio(LeastAllocated):
 
 
 def allocation_score(view: View, pod: PodInfo, strategy: LeastAllocated) -> Scores:
-    """Return the weighted mean over the strategy's resources, with the pod placed."""
+    """Return each node's weighted mean score over all resources, as if the pod ran there."""
     total: Scores = np.zeros(len(view), np.int64)
     weights: Scores = np.zeros(len(view), np.int64)
     for name, weight in strategy.weights.items():

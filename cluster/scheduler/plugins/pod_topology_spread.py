@@ -30,7 +30,11 @@ REASON = "node(s) didn't match pod topology spread constraints"
 
 
 class PodTopologySpread(FilterPlugin, ScorePlugin):
-    """Arguments: defaultConstraints. Without them, the system defaults apply."""
+    """Enforces topology spread constraints.
+
+    The argument defaultConstraints replaces the system defaults for pods that have no constraints
+    of their own.
+    """
 
     name = "PodTopologySpread"
     events = events(nodes="add update delete", pods="add update delete")
@@ -68,7 +72,10 @@ class PodTopologySpread(FilterPlugin, ScorePlugin):
         return bool(self._constraints(columns, pod, SOFT))
 
     def score(self, view: View, pod: PodInfo, feasible: Mask) -> Scores:
-        """Score by the matching pods in each node's domains (fewer is better), or -1 if ignored."""
+        """Score each node by the number of matching pods in its topology domains.
+
+        Lower raw scores are better. Nodes that are ignored get -1.
+        """
         columns = view.columns
         constraints = self._constraints(columns, pod, SOFT)
         whole = bool(pod.spec.get("topologySpreadConstraints")) or not self._system

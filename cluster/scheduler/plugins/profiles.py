@@ -1,4 +1,7 @@
-"""Builds profiles from a KubeSchedulerConfiguration. Pure; a ValueError names the field."""
+"""Builds profiles from a KubeSchedulerConfiguration.
+
+An invalid configuration raises a ValueError that names the field.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,7 @@ def settings_of(given: Given | None, registry: Registry) -> Settings:
 
 
 def profile_of(given: Given, registry: Registry) -> Profile:
-    """Build a profile from the default plugins and the enabled and disabled ones."""
+    """Build a profile by applying its `enabled` and `disabled` lists to the default plugins."""
     name = given.get("schedulerName") or DEFAULT_NAME
     arguments = {each["name"]: each.get("args") or {} for each in given.get("pluginConfig") or ()}
     plugins = given.get("plugins") or {}
@@ -101,7 +104,11 @@ def profile_of(given: Given, registry: Registry) -> Profile:
 
 
 def _chosen(before: Sequence[tuple[str, int]], given: Given) -> list[tuple[str, int]]:
-    """Apply a plugin set. An enabled plugin keeps its position if present, or is appended."""
+    """Apply the `enabled` and `disabled` lists to a list of plugins.
+
+    An enabled plugin that is already in the list keeps its position. Other enabled plugins are
+    appended.
+    """
     disabled = {each["name"] for each in given.get("disabled") or ()}
     kept = {} if "*" in disabled else {n: w for n, w in before if n not in disabled}
     for each in given.get("enabled") or ():

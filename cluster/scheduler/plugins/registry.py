@@ -92,7 +92,10 @@ class Registry:
         self._factories[name] = factory
 
     def load(self, paths: Iterable[str]) -> None:
-        """Register plugins by "module:Class". A class receives any arguments as one mapping."""
+        """Import and register plugins that are given as "module:Class".
+
+        If a plugin has arguments, they are passed to its constructor as a single mapping.
+        """
         for path in paths:
             module, _, name = path.partition(":")
             kind = getattr(importlib.import_module(module), name)

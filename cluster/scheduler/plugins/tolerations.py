@@ -1,4 +1,4 @@
-"""Matches a pod's tolerations against taints. Pure."""
+"""Matches a pod's tolerations against taints. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -35,7 +35,10 @@ class Constraint:
 def constraints_of(
     pod: PodInfo, when: str, given: Iterable[Object], selector: LabelSelector | None = None
 ) -> list[Constraint]:
-    """Parse the constraints with this `whenUnsatisfiable`. Defaults use `selector`."""
+    """Parse the constraints whose `whenUnsatisfiable` equals `when`.
+
+    Default constraints have no label selector of their own and use `selector`.
+    """
     return [_constraint(pod, c, selector) for c in given if c["whenUnsatisfiable"] == when]
 
 
@@ -62,7 +65,7 @@ OWNERS = {
 
 
 def default_selector(pod: PodInfo, catalog: Catalog) -> LabelSelector | None:
-    """Combine the selectors of the pod's Services and controller, or return None if none."""
+    """Combine the selectors of the pod's Services and controller. Return None if there are none."""
     requirements: list[Requirement] = []
     for service in catalog.in_namespace("services", pod.namespace):
         chosen = selectors.from_labels(service["spec"].get("selector"))

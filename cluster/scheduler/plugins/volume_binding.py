@@ -41,7 +41,7 @@ BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
 
 class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin):
-    """Arguments: bindTimeoutSeconds."""
+    """Checks and binds a pod's PersistentVolumeClaims. Its argument is bindTimeoutSeconds."""
 
     name = "VolumeBinding"
     events = events(
@@ -88,7 +88,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
             yield Rejection(choice.full & ~choice.unbound, NOT_ENOUGH_SPACE, resolvable=False)
 
     def reserve(self, columns: Columns, pod: PodInfo, node: str) -> None:
-        """Assume the bindings, so that later pods see the volumes as taken."""
+        """Record the volume bindings in memory, so that later pods see the volumes as taken."""
         waiting = [c for c in claims_of(pod, columns.catalog) if not is_bound(c)]
         if not waiting:
             return
@@ -133,10 +133,10 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         await self._wait(handle, pod, asked)
 
     async def _wait(self, handle: Handle, pod: PodInfo, asked: set[str]) -> None:
-        """Wait for the claims to be bound.
+        """Wait for the pod's claims to be bound.
 
-        `asked` holds the claims being provisioned. A provisioner that fails removes the selected
-        node.
+        `asked` holds the UIDs of the claims that are being provisioned. A provisioner reports
+        failure by removing the claim's selected-node annotation.
         """
         catalog, clock = handle.columns.catalog, handle.seams.clock
         end_s = clock.now() + self._bind_timeout_s

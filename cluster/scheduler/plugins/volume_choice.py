@@ -1,4 +1,4 @@
-"""Matches a pod's unbound claims to volumes on each node. Pure."""
+"""Matches a pod's unbound claims to volumes on each node. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -28,10 +28,11 @@ CAPACITIES, DRIVERS = "csistoragecapacities.storage.k8s.io", "csidrivers.storage
 
 @dataclass
 class Choice:
-    """For each claim and node, the index of its volume in `volumes`, or -1 to provision one.
+    """The volumes that were chosen for a pod's claims on each node.
 
-    `unbound` marks nodes where a claim can be neither matched nor provisioned, and `full` marks
-    nodes without enough storage capacity.
+    For each claim and node, `chosen` holds an index into `volumes`, or -1 if a volume must be
+    provisioned. `unbound` marks the nodes where a claim can be neither matched nor provisioned, and
+    `full` marks the nodes without enough storage capacity.
     """
 
     unbound: Mask
@@ -41,7 +42,10 @@ class Choice:
 
 
 def choose(view: View, claims: Sequence[Object]) -> Choice:
-    """Give each claim the smallest volume that fits, smallest claim first, as upstream."""
+    """Match each claim to the smallest suitable volume on each node.
+
+    As in kube-scheduler, claims are processed from smallest to largest.
+    """
     catalog = view.columns.catalog
     choice = Choice(view.none(), view.none())
     choice.volumes = sorted(catalog.list(VOLUMES), key=lambda v: (size_of(v), meta.name(v)))

@@ -65,7 +65,7 @@ def _disks(pods: Iterable[PodInfo]) -> list[Disk]:
 
 
 def _disk(volume: Object) -> Disk | None:
-    """Identify a disk that is exclusive, or that can be shared only read-only."""
+    """Return the kind, ID and read-only flag of a volume's disk, if its sharing is restricted."""
     if disk := volume.get("gcePersistentDisk"):
         return "gce", (disk["pdName"],), bool(disk.get("readOnly"))
     if disk := volume.get("awsElasticBlockStore"):

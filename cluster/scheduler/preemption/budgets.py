@@ -1,4 +1,4 @@
-"""Determines which evictions would violate a PodDisruptionBudget. Pure."""
+"""Determines which evictions would violate a PodDisruptionBudget. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ class Budgets:
         ]
 
     def split(self, pods: Sequence[PodInfo]) -> tuple[list[PodInfo], list[PodInfo]]:
-        """Split pods into those that would violate a budget if evicted in order, and the rest."""
+        """Partition pods by whether evicting them in order would violate a disruption budget.
+
+        The violating pods are returned first.
+        """
         if not self._budgets:
             return [], [*pods]
         left = [int(status.get("disruptionsAllowed") or 0) for *_, status in self._budgets]
@@ -32,7 +35,11 @@ class Budgets:
         return violating, fine
 
     def _of(self, pod: PodInfo) -> Iterable[int]:
-        """Yield the budgets that evicting the pod draws on, except those that already count it."""
+        """Yield the indexes of the disruption budgets that the pod's eviction would count
+        against.
+
+        Budgets that already list the pod in `disruptedPods` are skipped.
+        """
         for number, (namespace, selector, status) in enumerate(self._budgets):
             if namespace != pod.namespace or not pod.labels or selector.empty:
                 continue

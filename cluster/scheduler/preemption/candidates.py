@@ -1,6 +1,7 @@
-"""Selects the victims on each candidate node, and picks the best candidate. Pure.
+"""Selects the victims on each candidate node, and picks the best candidate.
 
-This follows upstream's SelectVictimsOnNode and pickOneNode, vectorized over many nodes.
+This follows upstream's SelectVictimsOnNode and pickOneNode, vectorized over many nodes. This module
+performs no I/O.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ from cluster.scheduler.preemption.trial import Alone, Together, Trial
 
 
 class DryRun:
-    """Simulates evicting pods of lower priority than `pod`. `reasons` explains failed nodes."""
+    """Simulates the eviction of pods that have a lower priority than `pod`.
+
+    `reasons` counts why nodes were rejected as candidates.
+    """
 
     def __init__(self, cycle: CycleState, pod: PodInfo, budgets: Budgets) -> None:
         self._cycle, self._pod, self._budgets = cycle, pod, budgets
@@ -29,7 +33,11 @@ class DryRun:
         self.reasons: Counter[str] = Counter()
 
     def run(self, nodes: Sequence[str]) -> list[Candidate]:
-        """Find candidates, evaluating the nodes together unless a filter spans nodes."""
+        """Return the preemption candidates among these nodes.
+
+        The nodes are evaluated in one batch, unless a filter's result for one node depends on other
+        nodes.
+        """
         lower = {node: self._lower(node) for node in nodes}
         chosen = [node for node, pods in lower.items() if pods]
         if len(nodes) > len(chosen):
@@ -43,7 +51,10 @@ class DryRun:
         return found
 
     def anybody_lower(self, node_count: int) -> bool:
-        """Whether any pod has a lower priority. If not, no node needs to be examined."""
+        """Whether any pod has a lower priority than the preemptor.
+
+        If not, preemption is skipped.
+        """
         present = self._cycle.columns.priorities.items()
         if any(count > 0 and priority < self._pod.priority for priority, count in present):
             return True
@@ -76,7 +87,9 @@ class DryRun:
         return passing(trial.view, self._pod, self._filters)
 
     def _explain(self, view: View, left: Mask) -> None:
-        """Record why these nodes would not fit even without their lower-priority pods."""
+        """Record why the pod would not fit on these nodes even after evicting all possible
+        victims.
+        """
         for plugin in self._filters if left.any() else ():
             rejected = view.none()
             for rejection in plugin.filter(view, self._pod):
@@ -89,10 +102,11 @@ class DryRun:
     def _reprieve(
         self, trial: Trial, lower: Mapping[int, list[PodInfo]]
     ) -> Iterable[tuple[int, tuple[list[PodInfo], list[PodInfo]]]]:
-        """Put back as many pods as fit next to the new pod.
+        """Restore as many evicted pods as possible while still leaving room for the preemptor.
 
-        Pods whose eviction would violate a budget are put back first, and then by importance.
-        Yields, by position, the victims and all pods whose eviction would violate a budget.
+        Pods whose eviction would violate a disruption budget are restored first, and otherwise the
+        most important pods come first. For each node's position in the trial, yield the remaining
+        victims and all pods whose eviction would violate a budget.
         """
         split = {place: self._budgets.split(pods) for place, pods in lower.items()}
         order = {place: [*violating, *fine] for place, (violating, fine) in split.items()}

@@ -1,4 +1,7 @@
-"""Trials that remove and restore pods on nodes to test whether another pod would fit. Pure."""
+"""Trials that remove and restore pods on nodes to test whether another pod would fit.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

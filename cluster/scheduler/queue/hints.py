@@ -1,4 +1,7 @@
-"""Derives the queue's order, gates and queueing hints from the profiles. Pure."""
+"""Derives the queue's order, gates and queueing hints from the profiles.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ from cluster.scheduler.queue.queue import Rules
 
 
 def rules(columns: Columns, profiles: Mapping[str, Profile]) -> Rules:
-    """Build the rules from profiles by scheduler name. All profiles share one queue order."""
+    """Build the queueing rules from a mapping of scheduler names to profiles.
+
+    All profiles share one sort order.
+    """
     some = next(iter(profiles.values()))
     by_name = {name: plugin for p in profiles.values() for name, plugin in p.plugins.items()}
 

@@ -1,4 +1,4 @@
-"""The queue of unscheduled pods, each of which is active, backing off or parked."""
+"""The queue of unscheduled pods. Each pod is active, backing off, or parked as unschedulable."""
 
 from __future__ import annotations
 
@@ -72,11 +72,11 @@ class QueuedPod:
 
 @dataclass(frozen=True)
 class Rules:
-    """The profiles' queueing rules.
+    """The callbacks through which the profiles control the scheduling queue.
 
-    `sort_key` orders pods, lowest first. `gates` returns the plugins that block a pod. `hears` says
-    whether any of the given plugins subscribes to an event, and `helps` whether the event may help
-    the pod.
+    `sort_key` orders pods, lowest first. `gates` returns the plugins that block a pod. `hears`
+    returns whether any of the given plugins subscribes to an event. `helps` returns whether the
+    event may make the pod schedulable.
     """
 
     sort_key: Callable[[PodInfo, float], Any]
@@ -87,7 +87,7 @@ class Rules:
 
 @dataclass
 class _Parked:
-    """The keys of parked pods, grouped by the plugins that rejected them."""
+    """The keys of unschedulable pods, grouped by the plugins that rejected them."""
 
     groups: dict[frozenset[str], dict[str, None]] = field(default_factory=dict)
 
@@ -108,11 +108,12 @@ class _Parked:
 
 
 class SchedulingQueue:
-    """The scheduling queue.
+    """The priority queue of pods that are waiting to be scheduled.
 
-    An unschedulable pod is parked until a plugin that rejected it sees a helpful event, or for at
-    most `flush_s`. Events that arrive during its attempt also count. It then backs off, but is
-    popped early if no other pod is active.
+    An unschedulable pod is parked for at most `flush_s`, or until a plugin that rejected it reports
+    that an event may have made it schedulable. Events that arrive during the pod's scheduling
+    attempt also count. The pod then waits for its back-off, but is popped early if no other pod is
+    active.
     """
 
     flush_s = 300.0
@@ -144,7 +145,7 @@ class SchedulingQueue:
         return [waiting.pod for waiting in self._pods.values()]
 
     def add(self, pod: PodInfo) -> None:
-        """Add a new pod, or one whose change may make it schedulable."""
+        """Add a new pod, or update a queued pod whose change may make it schedulable."""
         known = self._pods.get(pod.key)
         if known is not None and known.pod.uid == pod.uid:
             same = known.pod.priority == pod.priority
@@ -173,12 +174,15 @@ class SchedulingQueue:
         self._end_back_off(key)
 
     def finish(self, pod: QueuedPod) -> None:
-        """Like `remove`, unless another pod has taken the name."""
+        """Remove a pod from the queue, unless a newer pod with the same name has replaced it."""
         if self._pods.get(pod.key) is pod:
             self.remove(pod.key)
 
     async def pop(self) -> QueuedPod:
-        """Wait for the next pod. It stays tracked until `remove`, `park` or `retry`."""
+        """Wait for the next pod to schedule and return it.
+
+        The queue keeps tracking the pod until `remove`, `park` or `retry` is called.
+        """
         while True:
             if (pod := self.pop_now() or self._pop_early()) is not None:
                 return pod
@@ -214,7 +218,11 @@ class SchedulingQueue:
         return self._given(key)
 
     def park(self, pod: QueuedPod, rejected_by: Iterable[str]) -> None:
-        """Park an unschedulable pod, unless a helpful event arrived during its attempt."""
+        """Set an unschedulable pod aside until an event may make it schedulable.
+
+        If such an event arrived during the scheduling attempt, the pod is retried after its
+        back-off instead.
+        """
         if self._pods.get(pod.key) is not pod:
             return
         self._failed(pod)
@@ -232,16 +240,19 @@ class SchedulingQueue:
         return any(self._helps(pod, event) for event in recent)
 
     def retry(self, pod: QueuedPod, *, soon: bool = False) -> None:
-        """Retry a pod after its back-off, following a transient error.
+        """Requeue a pod with back-off after a transient error.
 
-        With `soon`, it is also retried as soon as no other pod is active.
+        If `soon` is set, the back-off is cut short when no other pod is active.
         """
         if self._pods.get(pod.key) is pod:
             self._failed(pod)
             self._back_off(pod, may_be_early=soon)
 
     def happened(self, event: ClusterEvent) -> None:
-        """Requeue, after their back-off, the parked pods that an event may help."""
+        """Handle a cluster event by requeueing the parked pods that it may make schedulable.
+
+        The pods still wait for their back-off.
+        """
         self._events.append(event)
         self._event_count += 1
         for rejected_by, keys in [*self._parked.groups.items()]:
