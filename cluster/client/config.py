@@ -27,7 +27,10 @@ _FIELDS = {
 
 @dataclass(frozen=True)
 class ClientConfig:
-    """`ca`, `cert` and `key` are file paths, or PEM text (as embedded in kubeconfig files)."""
+    """The server addresses and credentials of an API client.
+
+    `ca`, `cert` and `key` are file paths, or PEM text as embedded in kubeconfig files.
+    """
 
     servers: tuple[str, ...]
     ca: str = ""
@@ -37,7 +40,9 @@ class ClientConfig:
 
     @classmethod
     def from_dict(cls, config: Mapping[str, Any]) -> ClientConfig:
-        """Read the `client` section of a component's config. Raises KeyError without servers."""
+        """Read the `client` section of a component's config. Raises KeyError if it lacks
+        `servers`.
+        """
         texts = {name: config.get(name) or "" for name in ("ca", "cert", "key", "token")}
         return cls(tuple(config["servers"]), **texts)
 
@@ -72,7 +77,7 @@ class ClientConfig:
 
 
 def users_of(path: str) -> dict[str, ClientConfig]:
-    """Read the users of a kubeconfig file, without servers. Raises OSError or ValueError."""
+    """Return the credentials of each user in a kubeconfig file. Raises OSError or ValueError."""
     document = config_files.parse(Path(path).read_bytes(), path, _FIELDS, lenient=True)
     folder = Path(path).parent
     users = document.get("users") or ()
@@ -106,7 +111,10 @@ def _file_or_data(entry: Mapping[str, Any], name: str, folder: Path) -> str:
 
 
 def _as_file(value: str, name: str, folder: str) -> str:
-    """Return a path for `value`. OpenSSL only loads files, so PEM text is written to one."""
+    """Return a file path for a credential.
+
+    If `value` is PEM text, it is written to a file first, because OpenSSL only loads files.
+    """
     if not value.lstrip().startswith("-----BEGIN"):
         return value
     path = os.path.join(folder, name)

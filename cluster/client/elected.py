@@ -35,7 +35,10 @@ class ElectedSettings:
 
 
 class Elected(ABC):
-    """A leader-elected component. Its config holds the settings above and its own settings."""
+    """A component that uses leader election.
+
+    Its config contains the common settings for the election and the component's own settings.
+    """
 
     lease_name: str
     """The name of the Lease in kube-system, and the client's user agent."""
@@ -57,7 +60,7 @@ class Elected(ABC):
 
     @abstractmethod
     def facts(self) -> Mapping[str, Any]:
-        """Return health facts in addition to whether this replica is the leader."""
+        """Return the component's own fields for its health report."""
 
     def metrics(self) -> Iterable[str]:
         """Return the component's metrics as lines of Prometheus text."""
@@ -80,7 +83,10 @@ class Elected(ABC):
 
     @property
     def task(self) -> asyncio.Task[None]:
-        """The task that competes for the lease and leads. It finishes only on a bug or `stop`."""
+        """The task that runs the election and the leader's work.
+
+        It finishes only if `stop` is called or an unexpected exception is raised.
+        """
         assert self._task is not None, "not started"
         return self._task
 

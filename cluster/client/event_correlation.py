@@ -66,7 +66,10 @@ class Correlator:
         self._tokens = TokenBuckets(BURST, REFILL_PER_S, MAX_KEYS)
 
     def observe(self, occurrence: Occurrence, now_s: float) -> Series | None:
-        """Return the series to create or update, or None if the object's rate limit is reached."""
+        """Record an occurrence and return the event series to create or update.
+
+        Returns None if the involved object has reached its rate limit.
+        """
         if not self._tokens.spend(occurrence.reference, now_s):
             return None
         occurrence = self._merge(occurrence, now_s)

@@ -20,13 +20,14 @@ Indexer = Callable[[Object], Iterable[str]]
 
 
 class Informer:
-    """Caches one resource. Cached objects are shared between readers: copy before modifying.
+    """A cache of one resource. Readers share the cached objects and must copy them to modify
+    them.
 
     Handlers receive ("add", None, new), ("update", old, new) or ("delete", old, None), and must
     return quickly. An exception in a handler is logged and does not affect the other handlers.
 
-    `reduce` can drop unused fields before an object is cached. With `compact`, pods and nodes share
-    their equal parts, so that modifying one cached object would also modify others.
+    `reduce` can drop unused fields before an object is cached. With `compact`, cached pods and
+    nodes share identical subtrees to save memory, so modifying one object would also modify others.
     """
 
     def __init__(
@@ -171,7 +172,9 @@ class Informer:
                 index.setdefault(value, {})[key] = new  # type: ignore[assignment]
 
     def _values(self, indexer: Indexer, obj: Object | None) -> Iterable[str]:
-        """Return an object's index values, or none if the indexer fails on this object."""
+        """Return an object's index values. The result is empty if the indexer raises an
+        exception.
+        """
         try:
             return tuple(indexer(obj)) if obj else ()
         except Exception:

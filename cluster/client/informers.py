@@ -15,7 +15,10 @@ Object = dict[str, object]
 
 
 class Informers:
-    """Creates informers on demand and starts them immediately. See `Informer` for `compact`."""
+    """A factory of shared informers, which are created on demand and started immediately.
+
+    See `Informer` for the `compact` option.
+    """
 
     def __init__(self, client: Client, *, compact: bool = False) -> None:
         self._client, self._compact = client, compact

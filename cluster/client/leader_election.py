@@ -34,10 +34,11 @@ Lead = Callable[[Term], Coroutine[Any, Any, None]]
 
 
 class LeaderElector:
-    """Competes for a Lease. The renewal deadline `renew_s` must be shorter than `lease_s`.
+    """Runs leader election on a Lease.
 
-    On a host that is too busy to renew in time, the leader writes a longer duration into the Lease,
-    because a leader change would add even more load.
+    The renewal deadline `renew_s` must be shorter than the lease duration `lease_s`. If the host is
+    too busy for timely renewals, the leader extends the lease duration, because a change of leader
+    would add even more load.
     """
 
     jitter = 1.2
@@ -228,7 +229,10 @@ class LeaderElector:
         }
 
     def _renewed(self, old: Object, lease_s: float) -> Object:
-        """Return the renewed Lease. Each term gets a new number, even with the same holder."""
+        """Return an updated copy of the Lease that this replica holds.
+
+        A new term increments `leaseTransitions`, even if the holder stays the same.
+        """
         lease = copy.deepcopy(old)
         spec = lease.setdefault("spec", {})
         if self._term is None:
@@ -246,7 +250,7 @@ class LeaderElector:
         }
 
     async def _release(self) -> None:
-        """Release the lease so that a candidate can take over. On failure it simply expires."""
+        """Release the lease so that a candidate can take over. If that fails, the lease expires."""
         if self._observed is None or self.leader != self.identity:
             return
         try:
@@ -256,7 +260,10 @@ class LeaderElector:
             log.warning("%s: failed to release the lease: %s", self._name, error)
 
     async def _give_up(self) -> None:
-        """Write the released Lease. A conflict may come from our own cancelled renewal."""
+        """Write the released Lease, and retry once after a conflict.
+
+        The conflict may have been caused by this replica's own cancelled renewal.
+        """
         try:
             self._observe(await self._client.update(LEASES, self._released()))
         except ApiError as error:

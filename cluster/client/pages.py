@@ -1,5 +1,6 @@
-"""An HTTPS server for `/metrics`, `/healthz`, `/statusz` and `/flagz`, used by components that
-serve nothing else.
+"""An HTTPS server for `/metrics`, `/healthz`, `/statusz` and `/flagz`.
+
+It is used by components that have no other HTTP endpoints.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ Page = Callable[[], str]
 
 
 def health_pages() -> Mapping[str, Page]:
-    """Return the `/healthz` page and the page with the results of its checks."""
+    """Return the handlers for `/healthz` and for its metrics at `/metrics/slis`."""
     metrics = HealthMetrics()
 
     def healthz() -> str:
@@ -35,7 +36,7 @@ def health_pages() -> Mapping[str, Page]:
 
 
 class Pages:
-    """Serves text pages by path to clients with a certificate from the cluster CA."""
+    """Serves plain-text endpoints to clients that have a certificate from the cluster CA."""
 
     def __init__(
         self, seams: Seams, component: str, pages: Mapping[str, Page], settings: Mapping[str, Any]

@@ -15,7 +15,10 @@ def resource_of(named: str | Resource) -> Resource:
 
 
 def path(resource: Resource, namespace: str = "", name: str = "", subresource: str = "") -> str:
-    """Build a path such as `/api/v1/namespaces/NS/pods/NAME/log`. No namespace means all."""
+    """Build a path such as `/api/v1/namespaces/NS/pods/NAME/log`.
+
+    An empty namespace selects all namespaces.
+    """
     parts = ["apis" if resource.group else "api", resource.api_version]
     if namespace and resource.namespaced:
         parts += ["namespaces", quote(namespace, safe="")]

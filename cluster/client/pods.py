@@ -8,9 +8,9 @@ from cluster.machinery.status import ApiError
 
 
 async def patch_status(client: Client, pod: Object, status: Object) -> Object:
-    """Merge `status` into the pod's status and return the pod.
+    """Merge `status` into the pod's status and return the updated pod.
 
-    Raises ApiError, with code 409 if another pod has the name now.
+    Raises ApiError. The code is 409 if the pod was replaced by a new pod with the same name.
     """
     metadata = pod["metadata"]
     if conditions := status.get("conditions"):
@@ -23,7 +23,7 @@ async def patch_status(client: Client, pod: Object, status: Object) -> Object:
 
 
 async def is_gone(client: Client, pod: Object) -> bool:
-    """Whether this pod no longer exists. Another pod may have taken its name."""
+    """Return whether the pod has been deleted, or replaced by a new pod with the same name."""
     metadata = pod["metadata"]
     try:
         found = await client.get("pods", metadata["name"], metadata["namespace"])
@@ -41,7 +41,8 @@ async def evict(client: Client, name: str, namespace: str) -> None:
 async def remove_now(client: Client, pod: Object) -> None:
     """Delete a pod whose containers have stopped, by UID and without a grace period.
 
-    Succeeds if the pod is already gone or another pod has its name. Raises ApiError.
+    The call also succeeds if the pod has already been deleted or replaced. Other failures raise
+    ApiError.
     """
     metadata = pod["metadata"]
     name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]

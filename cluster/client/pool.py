@@ -42,11 +42,11 @@ class Server:
 
 
 class Pool:
-    """Hands out at most `limit` connections at a time. Further callers wait.
+    """A connection pool. Callers wait while `limit` connections are in use.
 
     At most `opened_at_once` connections are opened concurrently, because TLS handshakes use CPU and
-    many parallel handshakes could all time out. A waiting caller often gets a released connection
-    instead.
+    many parallel handshakes could all time out. A caller that waits to open a connection often gets
+    a released connection instead.
     """
 
     idle_s = 30.0
@@ -61,7 +61,9 @@ class Pool:
         opened_at_once: int = 8,
         spare: Pool | None = None,
     ) -> None:
-        """Create a pool. It takes idle connections from the pool `spare` before opening any."""
+        """Create a pool that reuses idle connections of the `spare` pool before it opens new
+        ones.
+        """
         self.server = server
         self.connect_timeout_s = connect_timeout_s
         self._seams = seams
@@ -76,7 +78,7 @@ class Pool:
         self._closed = False
 
     async def acquire(self) -> Connection:
-        """Return a connection for one exchange. Raises Unreachable or Closed."""
+        """Return a connection for one request and its response. Raises Unreachable or Closed."""
         await self._slots.acquire()
         try:
             connection = self._take_idle() or await self._open()

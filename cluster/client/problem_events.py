@@ -1,4 +1,6 @@
-"""Records a Warning event when a problem appears, and not again while the problem lasts."""
+"""Records one Warning event when a problem appears, without repeating it while the problem
+lasts.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,9 @@ class ProblemEvents:
         self._recorded: dict[str, set[tuple[str, str, str]]] = {}
 
     def replace(self, source: str, problems: Iterable[Problem]) -> None:
-        """Set the current problems of a source, such as one Service, and record the new ones."""
+        """Set the current problems of a source, such as a Service, and record events for new
+        ones.
+        """
         before, current = self._recorded.pop(source, set()), set()
         for subject, reason, message in problems:
             identity = subject["metadata"].get("uid") or meta.key(subject), reason, message

@@ -20,15 +20,19 @@ RETRY_S = 0.1, 5.0
 
 
 def lean(obj: Object) -> Object:
-    """Remove managedFields, often half of an object. The server keeps them over an update."""
+    """Remove `managedFields`, which often makes up half of an object.
+
+    The API server preserves the field when an update omits it.
+    """
     obj["metadata"].pop("managedFields", None)
     return obj
 
 
 class Reflector:
-    """Calls `replace(items)` after each list and `apply(type, item)` for each event.
+    """Lists and watches a resource, and passes the results to callbacks.
 
-    `reduce` turns each object into an item as it arrives, so a large list is never held in full.
+    It calls `replace(items)` after each list and `apply(type, item)` for each watch event. `reduce`
+    converts each object to an item as it arrives, so a large list is never held in memory in full.
     """
 
     page = 500

@@ -1,4 +1,7 @@
-"""Publishes the objects that a node cannot program: see `machinery.rejection_reports`."""
+"""Reports the objects that a node failed to program, by writing them to a ConfigMap.
+
+See `machinery.rejection_reports` for the format.
+"""
 
 from __future__ import annotations
 
@@ -27,17 +30,17 @@ _CHECK_S, _RETRY_S = 1.0, 10.0
 
 
 def delay_s(uniform: float) -> float:
-    """Map a random number in [0, 1) to the time that a node waits before it writes.
+    """Convert a random number in [0, 1) to the delay before a node writes its report.
 
-    The density grows exponentially, so only a few of thousands of nodes wake up before the first
-    write reaches the others, which then have nothing left to write.
+    The probability density grows exponentially with the delay. Even with thousands of nodes, only a
+    few write early. The other nodes see that write and skip their own.
     """
     return DELAY_MAX_S * math.log1p(uniform * (_NODES_MAX - 1)) / math.log(_NODES_MAX)
 
 
 class RejectionReporter:
     def __init__(self, client: Client, seams: Seams, name: str, node: str) -> None:
-        """`name`: the ConfigMap of the component."""
+        """Create a reporter that writes to the component's ConfigMap, called `name`."""
         self._client, self._seams, self._name, self._node = client, seams, name, node
         selector = f"metadata.name={name}"
         self._informer = Informer(client, "configmaps", NAMESPACE, field_selector=selector)
@@ -47,8 +50,11 @@ class RejectionReporter:
         self._changed_s: dict[str, float] = {}
 
     def replace(self, own: Reports) -> None:
-        """Set what the node rejects. Nothing is written before the first call, so a restarted node
-        keeps its reports until it has tried the objects again."""
+        """Set the objects that this node currently rejects.
+
+        Nothing is written before the first call, so a restarted node keeps its reports until it has
+        tried the objects again.
+        """
         if not self._tasks.running:
             self._informer.subscribe(self._on_config_map)
             self._informer.start()
@@ -99,7 +105,11 @@ class RejectionReporter:
                 await self._seams.clock.sleep(_RETRY_S)
 
     async def _write(self, changes: Mapping[str, Report | None]) -> None:
-        """Create the ConfigMap with an apply patch: RBAC can restrict that to one name."""
+        """Write the changed reports to the ConfigMap.
+
+        A missing ConfigMap is created with server-side apply, because RBAC can restrict a patch to
+        one object name.
+        """
         if (known := self._config_map()) is None:
             empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": self._name}}
             known = await self._client.patch(

@@ -20,7 +20,9 @@ class RequestMetrics:
         self._durations = defaultdict[tuple[str, str], Histogram](lambda: Histogram(BOUNDS_S))
 
     def observe(self, host: str, method: str, status: int | str, duration_s: float) -> None:
-        """Record one attempt. `duration_s` is the time until the response headers arrived."""
+        """Record one request attempt. `duration_s` is the time until the response headers
+        arrived.
+        """
         self._counts[host, method, status] += 1
         self._durations[host, method].observe(duration_s)
 

@@ -1,4 +1,6 @@
-"""The API verbs. Objects are plain dicts, and error responses raise `ApiError`."""
+"""A client for the Kubernetes API. Objects are plain dicts, and error responses raise
+`ApiError`.
+"""
 
 from __future__ import annotations
 
@@ -54,9 +56,9 @@ class Client:
     ) -> None:
         """Create a client.
 
-        With `term`, writes are refused outside that leadership term. Requests beyond
-        `requests_at_once` wait. Pass another client's `metrics` to count the requests of both
-        together.
+        If `term` is set, the client refuses to write outside that leadership term.
+        `requests_at_once` limits the number of concurrent requests, and further requests wait. Pass
+        another client's `metrics` to count the requests of both clients together.
         """
         self.config = config
         self.token = config.token
@@ -117,7 +119,9 @@ class Client:
         resource_version: str | None = None,
         metadata_only: bool = False,
     ) -> Object:
-        """List one page. Each item gets the apiVersion and kind that lists omit."""
+        """Return one page of a list. Adds apiVersion and kind to each item, since lists omit
+        them.
+        """
         kind = resource_of(resource)
         query = {
             "labelSelector": label_selector,
@@ -224,9 +228,10 @@ class Client:
         bookmarks: bool = False,
         metadata_only: bool = False,
     ) -> AsyncIterator[tuple[str, Object]]:
-        """Yield (type, object) for events after `resource_version` until the stream closes.
+        """Yield (type, object) for each event after `resource_version` until the stream closes.
 
-        An ERROR event raises ApiError; after a 410, list again. Close the iterator when done.
+        An ERROR event raises ApiError. If its code is 410, the caller must list again. The caller
+        must close the iterator.
         """
         query = {
             "watch": "true",
@@ -314,9 +319,10 @@ class Client:
         raise _error_of(response.status, response.body)
 
     def _throttled_s(self, response: Response) -> float | None:
-        """Return the Retry-After delay of a request that was not executed, or None.
+        """Return the Retry-After delay if the server asked for a retry, or None otherwise.
 
-        The server is overloaded (429), or is starting or cannot reach the store (503).
+        The server does so without executing the request when it is overloaded (429), or when it is
+        starting or cannot reach the store (503).
         """
         if response.status not in (429, 503) or "retry-after" not in response.headers:
             return None
@@ -349,7 +355,7 @@ def _delete_options(
 
 
 def _error_of(status: int, body: bytes) -> ApiError:
-    """Build an ApiError from the response's Status object, or from its text without one."""
+    """Build an ApiError from the Status object in a response, or else from the body's text."""
     with contextlib.suppress(BadRequest):
         obj = json_codec.decode(body)
         if obj.get("kind") == "Status":

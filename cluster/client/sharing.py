@@ -1,7 +1,7 @@
-"""Saves memory in caches of pods and nodes by sharing the equal parts of similar objects.
+"""Saves memory in pod and node caches by sharing identical subtrees between similar objects.
 
-A decoded pod takes about 25 kB, and most of it equals the other pods of its workload. A shared part
-belongs to several objects, so this is only for code that never modifies a cached object.
+A decoded pod takes about 25 kB, most of which is the same in all pods of a workload. A shared
+subtree belongs to several objects, so use this only in code that never modifies a cached object.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from typing import Any
 from cluster.machinery.meta import Object
 
 RESOURCES = ("pods", "nodes")
-"""These have no free-form fields, in which Python would take `true` for `1`."""
+"""These resources have no free-form fields, where `true` and `1` would compare as equal."""
 MAX_EXAMPLES = 256
 
 
 class Sharing:
-    """Makes each object share its parts with the last object of the same workload and phase."""
+    """Deduplicates each object against the previous object of the same workload and phase."""
 
     def __init__(self) -> None:
         self._examples: dict[tuple[str, str, str], Object] = {}
@@ -34,9 +34,10 @@ class Sharing:
 
 
 def share(value: dict[str, Any], example: dict[str, Any]) -> None:
-    """Replace each part of `value` with the equal part at the same path in `example`.
+    """Replace subtrees of `value` with references to equal subtrees at the same path in
+    `example`.
 
-    Two paths of one object never get the same part, so a deep copy can be modified as usual.
+    A subtree is never referenced twice within one object, so a deep copy is safe to modify.
     """
     for name, item in value.items():
         other = example.get(name)

@@ -18,8 +18,9 @@ class TermOver(Unreachable):
 class Term:
     """Tracks how long this replica is guaranteed to be the leader.
 
-    Each renewal advances `surely_until_s`, counted from before the renewal was sent. Candidates
-    wait longer than that after they observe the renewal, so no other replica leads before then.
+    Each renewal advances the deadline `surely_until_s`, measured from just before the renewal was
+    sent. Candidates start their wait only when they observe the renewal, so no other replica can
+    lead before the deadline.
 
     Servers that support fencing also reject requests that arrive after the term, such as a request
     that was in flight while this process was paused.

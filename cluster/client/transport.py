@@ -43,7 +43,10 @@ class Request:
 
     @property
     def idempotent(self) -> bool:
-        """Whether a retry is safe. PUT is excluded because it may conflict with itself."""
+        """Whether the request is safe to retry.
+
+        PUT is excluded because a retry could conflict with the first attempt.
+        """
         return self.method in ("GET", "HEAD", "OPTIONS")
 
 
@@ -102,7 +105,7 @@ class _Endpoint:
 
 
 class Transport:
-    """Uses one server while it responds, and fails over to the next one otherwise."""
+    """Sends requests to one server, and fails over to the next server if it stops responding."""
 
     def __init__(
         self,
@@ -123,7 +126,11 @@ class Transport:
         self._tasks = Tasks(seams.clock)
 
     async def request(self, request: Request, timeout_s: float) -> Response:
-        """Return the complete response. Raises Unreachable (not sent) or UnknownOutcome (sent)."""
+        """Send a request and return the complete response.
+
+        Raises Unreachable if the request was not sent, or UnknownOutcome if it was sent but no
+        response arrived.
+        """
 
         async def attempt(endpoint: _Endpoint, head_s: float) -> Response:
             stream = await self._exchange(endpoint, endpoint.requests, request, head_s)
@@ -162,8 +169,9 @@ class Transport:
         idempotent: bool,
         timeout_s: float,
     ) -> T:
-        """Try each server once. A single server is tried twice, as a pooled connection may be
-        stale.
+        """Try the request on each server in turn.
+
+        If there is only one server, it is tried twice, because a pooled connection may be stale.
         """
         failure: Exception = Closed("the client is closed")
         refusal: T | None = None
@@ -216,7 +224,7 @@ class Transport:
                 status, headers = await connection.head()
             if status == NOT_CARRIED_OUT:
                 sent = False
-                raise ConnectionLost("the server closes the connection")
+                raise ConnectionLost("the server is closing the connection")
             self._count(pool, request, status, began_s)
             return Stream(status, headers, connection, pool)
         except BaseException as error:
@@ -261,5 +269,5 @@ def _discard(answer: Response | Stream | None) -> None:
 
 
 def _elsewhere(answer: Response | Stream) -> bool:
-    """Whether the server did not execute the request and another server should be tried."""
+    """Return whether the response indicates that the request should be sent to another server."""
     return answer.status == 503 and "retry-after" in answer.headers

@@ -29,10 +29,10 @@ class Counts:
 
 
 class Workers:
-    """Reconciles at most `count` keys concurrently.
+    """A pool of workers that reconciles at most `count` keys concurrently.
 
-    `reconcile` returns the delay in seconds after which to requeue the key, or None. `refill` adds
-    all keys again after the queue has overflowed.
+    The `reconcile` callback returns the delay in seconds after which to requeue the key, or None.
+    The `refill` callback adds all keys again after the queue has overflowed.
     """
 
     def __init__(

@@ -80,7 +80,9 @@ class WorkQueue:
         self._timers[key] = (due_s, self.clock.call_later(delay_s, self._due, key))
 
     def add_rate_limited(self, key: str) -> None:
-        """Add a key after a delay that doubles with each call, until `forget`."""
+        """Add a key after a back-off delay, which doubles with each call until `forget` resets
+        it.
+        """
         failures = self._failures.get(key, 0)
         self.metrics.retries += 1
         self._failures[key] = failures + 1
@@ -155,7 +157,7 @@ class WorkQueue:
 
 
 class QueueMetrics:
-    """Records the queue's operations on its keys."""
+    """Collects the metrics of a work queue."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""Parses the Accept header. Pure."""
+"""Parses the HTTP Accept header."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class MediaType:
 
 @lru_cache(maxsize=256)
 def parse_accept(header: str) -> tuple[MediaType, ...]:
-    """Return the clauses by descending q and then in order. Clauses with q=0 are dropped."""
+    """Parse an Accept header into media types, sorted by descending quality (q).
+
+    Types of equal quality keep their order. Types with q=0 are dropped.
+    """
     clauses: list[tuple[float, int, MediaType]] = []
     for position, text in enumerate(header[:MAX_CHARS].split(",")):
         clause, quality = _clause(text)

@@ -10,7 +10,10 @@ DIGEST = "sha256"
 
 
 def of_peer(transport: asyncio.BaseTransport) -> Mapping[str, object] | None:
-    """Return the certificate as `ssl.getpeercert` does, plus its SHA-256 digest, or None."""
+    """Return the peer's certificate, or None if it sent none.
+
+    The result has the format of `ssl.getpeercert`, with the SHA-256 digest added.
+    """
     told = transport.get_extra_info("peercert")
     if not told:
         return None

@@ -74,8 +74,8 @@ def encode_request(
 ) -> bytes:
     """Encode a request with its Host and Content-Length headers.
 
-    If `body` is None, the caller sends the body later and passes the header that frames it. Raises
-    ValueError if any part contains a line break, which would let its author inject headers.
+    If `body` is None, the caller sends the body later and must supply the framing header. Raises
+    ValueError if the request line or a header contains a line break, to prevent header injection.
     """
     lines = [f"{method} {target.replace(' ', '%20')} HTTP/1.1", f"Host: {host}"]
     lines += [f"{name}: {value}" for name, value in headers]
@@ -90,9 +90,9 @@ def encode_request(
 async def connect(
     network: Network, host: str, port: int, tls: ssl.SSLContext | None, server_name: str = ""
 ) -> Connection:
-    """Open a connection. With TLS, the server must be `server_name` or else `host`.
+    """Open a connection. Raises OSError on failure.
 
-    Raises OSError.
+    With TLS, the server's certificate is verified against `server_name`, which defaults to `host`.
     """
     _, connection = await network.connect(
         host, port, Connection, tls=tls, server_name=server_name or host

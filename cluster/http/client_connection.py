@@ -23,7 +23,10 @@ class BodyTooLarge(Exception):
 
 
 class Connection(asyncio.Protocol):
-    """Handles one exchange at a time: call `send`, `head`, then `chunk` until it returns b""."""
+    """A client connection that handles one request at a time.
+
+    Call `send`, then `head`, then `chunk` repeatedly until it returns b"".
+    """
 
     high_water_bytes = 1 << 20
 
@@ -62,7 +65,7 @@ class Connection(asyncio.Protocol):
         return self._head_done and bool(self._parser.get_status_code() == SWITCHING)
 
     def send(self, request: bytes) -> None:
-        """Start an exchange. Raises ConnectionLost, with nothing sent, if already closed."""
+        """Send a request. Raises ConnectionLost, without sending, if the connection is closed."""
         if self.closed or self._transport is None:
             raise ConnectionLost("closed by the server while idle")
         self._begin()
@@ -101,7 +104,7 @@ class Connection(asyncio.Protocol):
         return body
 
     async def start_tls(self, tls: ssl.SSLContext, server_name: str) -> Connection:
-        """Return a TLS connection inside this one, after a successful CONNECT. Raises OSError."""
+        """Start TLS after a successful CONNECT and return the new connection. Raises OSError."""
         assert self._transport is not None
         inner, loop = Connection(), asyncio.get_running_loop()
         secured = await loop.start_tls(self._transport, inner, tls, server_hostname=server_name)

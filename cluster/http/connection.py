@@ -75,7 +75,11 @@ class HttpConnection(asyncio.Protocol):
         forget: Callable[[HttpConnection], None],
         flows: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """`flows` says whether request bodies for a path are streamed instead of buffered."""
+        """Create a connection.
+
+        The `flows` callback returns whether request bodies for a path are streamed instead of
+        buffered.
+        """
         self._handler, self._clock, self._limits = handler, clock, limits
         self._tasks = tasks
         self._opened, self._forget, self._flows = opened, forget, flows
@@ -317,9 +321,10 @@ class HttpConnection(asyncio.Protocol):
             write_pieces(self._transport, body)
 
     async def _write_rest(self, rest: Sequence[bytes | memoryview]) -> None:
-        """Write a large body in pieces, yielding to other connections.
+        """Write a large body in pieces, and let other connections run in between.
 
-        For a slow client, no more data is encrypted than the buffer holds.
+        The method waits for a slow client, so it never encrypts more data than the write buffer
+        holds.
         """
         written = 0
         for piece in joined(rest):
@@ -344,7 +349,7 @@ class HttpConnection(asyncio.Protocol):
         return self._stream
 
     def _take_over(self, headers: Headers) -> Link:
-        """See `messages.TakeOver`."""
+        """Send a 101 response and hand the connection over to the handler as a `Link`."""
         if self.closed.done():
             raise ConnectionResetError("the client disconnected")
         self._transport.write(encode_head(101, headers))
@@ -456,7 +461,11 @@ class HttpConnection(asyncio.Protocol):
         self._allowed_s = seconds
 
     def _set_timer(self) -> None:
-        """Arm the timer. An earlier timer is kept and rearms itself, so most requests need none."""
+        """Arm the timeout timer.
+
+        A timer that is due earlier is kept and rearms itself when it fires, so most requests do not
+        need a new timer.
+        """
         if self._allowed_s is not None:
             now_s = 0.0 if self._allowed_s == math.inf else self._clock.now()
             self._due_s, self._allowed_s = now_s + self._allowed_s, None
@@ -472,7 +481,7 @@ class HttpConnection(asyncio.Protocol):
         self._timer, self._timer_s = None, math.inf
 
     def _timed_out(self) -> None:
-        """Handle a timeout. A 408 response signals that a request in flight was not executed."""
+        """Handle a timeout. An idle client gets a 408, which means that no request was executed."""
         self._cancel_timer()
         if self._due_s > self._clock.now():
             self._set_timer()
@@ -491,7 +500,7 @@ class HttpConnection(asyncio.Protocol):
 
 
 class _Gone:
-    """Replaces the transport of a closed connection."""
+    """A no-op transport that replaces the real transport after the connection has closed."""
 
     def write(self, data: bytes) -> None:
         """Discard the data."""

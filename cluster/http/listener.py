@@ -20,7 +20,7 @@ ANSWERS_S = 12.0
 
 
 class HttpListener:
-    """Serves `handler` on one or more addresses."""
+    """An HTTP server that passes requests to `handler`. It can listen on several addresses."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class HttpListener:
         limits: Limits | None = None,
         flows: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """For `flows`, see HttpConnection."""
+        """Create a listener. See `HttpConnection` for the `flows` callback."""
         self._seams, self._handler, self._flows = seams, handler, flows
         self._limits = limits or Limits()
         self._tasks = Tasks(seams.clock)
@@ -65,7 +65,10 @@ class HttpListener:
                 await self._seams.clock.sleep(BIND_RETRY_S)
 
     async def stop(self) -> None:
-        """Stop accepting, then wait ANSWERS_S for responses and STREAMS_S for streams to finish."""
+        """Stop accepting connections and shut down the open connections gracefully.
+
+        Streams get STREAMS_S seconds to finish, and other responses get ANSWERS_S seconds.
+        """
         await self._stop_accepting()
         for connection in list(self._connections):
             connection.end_soon()

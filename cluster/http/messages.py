@@ -41,14 +41,14 @@ REASONS = {
 
 
 class Stream(Protocol):
-    """A chunked response in progress. Only `drain` blocks."""
+    """A chunked response that is being sent. All methods except `drain` return immediately."""
 
     closed: asyncio.Future[None]
     """Completes when the connection closes, so that a producer can stop."""
 
     @property
     def writable(self) -> bool:
-        """False while the write buffer is full."""
+        """Whether the write buffer has room for more data."""
         ...
 
     def on_writable(self, callback: Callable[[], None]) -> None:
@@ -60,7 +60,9 @@ class Stream(Protocol):
         ...
 
     def write_chunks(self, framed: bytes) -> None:
-        """Send bytes that are already framed by `chunk`. Many streams may share them."""
+        """Send bytes that `chunk` has already framed, so that many streams can share one
+        encoding.
+        """
         ...
 
     def abort(self) -> None:
@@ -171,7 +173,10 @@ def parse_query(text: str) -> dict[str, list[str]]:
 
 
 def encode_head(status: int, headers: Headers) -> bytes:
-    """Encode the status line and headers. Line breaks are removed, as values may quote input."""
+    """Encode the status line and headers.
+
+    Line breaks are replaced with spaces, because header values may contain client input.
+    """
     lines = [f"HTTP/1.1 {status} {REASONS.get(status, 'Status')}"]
     lines += [f"{k}: {v}" for k, v in headers.items()]
     text = "\r\n".join(lines)

@@ -38,9 +38,10 @@ _NOTE = (
 
 
 class ZPages:
-    """The pages of a component that starts at the time `wall`.
+    """Serves `/statusz` and `/flagz` for a component.
 
-    `paths` lists its other endpoints, and `settings` is its configuration.
+    `wall` is the component's start time, `paths` lists its other endpoints, and `settings` is its
+    configuration.
     """
 
     def __init__(
@@ -55,7 +56,10 @@ class ZPages:
         self._flags = {name: _shown(name, value) for name, value in sorted(settings.items())}
 
     def answer(self, request: Request) -> Response | None:
-        """Return the page, a 406 if no format is acceptable, or None for other paths."""
+        """Respond to a request for `/statusz` or `/flagz`. Returns None for other paths.
+
+        The status is 406 if the client accepts none of the supported formats.
+        """
         kind = {"/statusz": "Statusz", "/flagz": "Flagz"}.get(request.path.rstrip("/"))
         if kind is None:
             return None
@@ -111,7 +115,10 @@ def _lines(found: Mapping[str, str]) -> str:
 
 
 def _wanted(accept: str, kind: str) -> MediaType:
-    """Return the first supported media type. Plain JSON is not one, as it names no version."""
+    """Return the first supported media type in an Accept header.
+
+    Plain `application/json` is not supported, because it does not specify a version.
+    """
     for clause in parse_accept(accept) if accept.strip() else (MediaType(TEXT),):
         if clause.name in AS_TEXT and not clause.parameter("as"):
             return MediaType(TEXT)

@@ -1,8 +1,8 @@
-"""Writes to the auxiliary store: a second Raft group for Events and Leases.
+"""Support for the auxiliary store, a second Raft group for Events and Leases.
 
-It corresponds to kube-apiserver's `--etcd-servers-overrides`. No transaction spans both stores. As
-upstream, the namespace is therefore checked and a quota is charged just before a write, not
-atomically with it. Fencing of the main store stays exact: see `FenceCopies`.
+It corresponds to kube-apiserver's `--etcd-servers-overrides`. A transaction cannot span both
+stores. As upstream, the namespace check and the quota update therefore happen just before a write,
+not atomically with it. Leader fencing in the main store remains strict (see `FenceCopies`).
 """
 
 from __future__ import annotations
@@ -36,24 +36,28 @@ def prefixes(names: Collection[str]) -> tuple[str, ...]:
 
 
 class FenceCopies:
-    """Keeps a copy of a term's key in the main store, for Leases in the auxiliary store.
+    """Copies leader fencing keys to the main store when Leases are in the auxiliary store.
 
-    A copy never outlives its term. It is deleted before the write that ends the term, and a
-    leader's write creates it on demand. Each side first reads a key that the other side changes,
-    and commits only if that key is unchanged, so they cannot both succeed in the wrong order.
+    A copy never outlives its leadership term. `create` makes the copy on demand for a leader's
+    write, and `revoke` deletes it before the write that ends the term. Each of the two operations
+    first reads a key that the other changes, and commits only if that key is unchanged, so they
+    cannot both succeed in the wrong order.
     """
 
     def __init__(self, aux: Store, main: Store) -> None:
         self._aux, self._main = aux, main
 
     async def revoke(self, key: bytes) -> Compare:
-        """Delete the copy of a term's key. Return the condition for the write that ends it."""
+        """Delete the copy of a fencing key from the main store.
+
+        Returns the comparison to add to the transaction that ends the leadership term.
+        """
         found = await self._aux.range(key)
         await self._main.txn([], [Delete(_copy_of(key)), Put(_REVOKED, b"")])
         return Compare(key, "mod", "=", found.kvs[0].mod_revision if found.kvs else 0)
 
     async def create(self, key: bytes) -> bool:
-        """Try to copy a term's key. Return False if the term has ended."""
+        """Try to copy a fencing key to the main store. Returns False if its term has ended."""
         revoked = await self._main.range(_REVOKED)
         exists = Compare(key, "create", ">", 0)
         if not (await self._aux.txn([exists], [Put(key, b"", ignore_value=True)])).succeeded:
@@ -63,7 +67,7 @@ class FenceCopies:
         return True
 
     def fenced(self, main: Store, fence: Fence) -> FencedStore:
-        """Return the main store as a leader sees it during one term."""
+        """Wrap the main store so that writes succeed only during the given leadership term."""
         return _FencedByCopy(main, fence, self)
 
 
@@ -89,14 +93,14 @@ class _FencedByCopy(FencedStore):
 
 
 class SplitStore:
-    """The auxiliary store, with transactions that may also name keys of the main store.
+    """A wrapper of the auxiliary store whose transactions may also use keys of the main store.
 
-    The main store's part of a transaction runs first, and is not undone if the rest fails. Other
-    methods, and all revisions, are those of the auxiliary store.
+    The main store's part of a transaction runs first, and is not undone if the auxiliary part
+    fails. All other methods, and all revisions, come from the auxiliary store.
     """
 
     def __init__(self, aux: Store, main: Store, own: Sequence[str], copies: FenceCopies) -> None:
-        """`own` are the key prefixes of the auxiliary store."""
+        """Wrap the two stores. `own` lists the key prefixes that belong to the auxiliary store."""
         self._aux, self._main, self._copies = aux, main, copies
         self._own = tuple(prefix.encode() for prefix in own)
 
@@ -106,9 +110,9 @@ class SplitStore:
     async def txn(
         self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
     ) -> TxnResult:
-        """Run a transaction whose `failure` only reads.
+        """Run a transaction across both stores. The `failure` branch may contain only reads.
 
-        A success has only the responses of the auxiliary store.
+        On success, the result contains only the responses of the auxiliary store.
         """
         compares, main_compares = self._split(compare)
         writes, main_writes = self._split(success)
@@ -126,7 +130,7 @@ class SplitStore:
         return result if result.succeeded or not main_reads else await self._failed(failure)
 
     def _split(self, parts: Sequence[Keyed]) -> tuple[list[Keyed], list[Keyed]]:
-        """Return the parts for the auxiliary store, and those for the main store."""
+        """Split comparisons or operations into two lists, for the auxiliary and the main store."""
         return [p for p in parts if self._is_own(p)], [p for p in parts if not self._is_own(p)]
 
     def _is_own(self, part: Compare | Op) -> bool:

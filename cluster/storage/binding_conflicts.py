@@ -1,8 +1,9 @@
-"""Rejects a binding if the scheduler has not seen another scheduler's binding to that node.
+"""Rejects a binding if the scheduler has not seen another scheduler's binding to the same node.
 
-One key per node names the last scheduler that bound a pod to it, and has that binding's revision. A
-binding states its scheduler and the revision up to which it has seen all pods. A binding without
-these, such as kube-scheduler's, is never rejected, but it is recorded for the others.
+The store has one key per node, which records the last scheduler that bound a pod to the node and
+the revision of that binding. A binding request identifies its scheduler and the revision up to
+which the scheduler has seen all pods. A binding without this information, such as one from
+kube-scheduler, is recorded but never rejected.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Writer:
 
 @dataclass(frozen=True, slots=True)
 class Last:
-    """The last binding to a node: its revision and the content of the key."""
+    """The most recent binding to a node, as recorded in the node's key in the store."""
 
     revision: int = 0
     holder: str = ""
@@ -45,7 +46,11 @@ class Last:
 
 
 class BindingConflicts:
-    """Caches its own writes. Other servers rarely write, and if they did, the transaction fails."""
+    """Detects conflicts between schedulers that bind pods to the same node.
+
+    The last binding to each node is cached. Writes by other API servers are rare, and make the
+    transaction fail if the cache is stale.
+    """
 
     limit = 50_000
 
@@ -54,16 +59,17 @@ class BindingConflicts:
         self._last: dict[str, Last] = {}
 
     async def charge(self, node: str, writer: Writer, *, fresh: bool) -> Charge:
-        """Return the operations for a binding. Raises 409 if the scheduler's view is stale.
+        """Return the comparisons and operations to add to a binding's transaction.
 
-        `fresh` bypasses the cache, after a failed transaction.
+        Raises 409 if the scheduler's view of the node is stale. Set `fresh` to bypass the cache
+        after a failed transaction.
         """
         key = (PREFIX + node).encode()
         known = None if fresh else self._last.get(node)
         last = known or await self._read(key)
         strangers = last.strangers if last.holder == writer.identity else last.revision
         if writer.identity and strangers > writer.seen:
-            text = f"node {node} was given pods that the scheduler has not seen"
+            text = f"node {node} has bound pods that the scheduler has not seen"
             raise status.conflict(NODES, node, text)
         new = Last(holder=writer.identity, strangers=strangers)
         return Charge(_unchanged(key, last, writer), [Put(key, new.value)])
@@ -73,7 +79,7 @@ class BindingConflicts:
         return Last.of(found[0].value, found[0].mod_revision) if found else Last()
 
     def note(self, node: str, charge: Charge, revision: int) -> None:
-        """Record that a binding with this charge was stored."""
+        """Update the cache after a binding to `node` has been committed."""
         if len(self._last) >= self.limit:
             self._last.clear()
         (put,) = charge.ops
@@ -82,10 +88,11 @@ class BindingConflicts:
 
 
 def _unchanged(key: bytes, last: Last, writer: Writer) -> list[Compare]:
-    """Return the conditions that must still hold when the binding is stored.
+    """Return the comparisons that must still hold when the binding is committed.
 
-    Concurrent bindings of one scheduler do not conflict, because each accounts for the earlier
-    ones. Another scheduler's binding in between changes the value permanently.
+    Concurrent bindings from one scheduler do not conflict, because the scheduler accounts for its
+    own earlier bindings. A binding from another scheduler changes the key's value permanently, so
+    the comparison fails.
     """
     if not writer.identity:
         return []

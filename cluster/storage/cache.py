@@ -25,12 +25,13 @@ LAST = "\U0010ffff"
 
 
 class ResourceCache:
-    """A cache that `feed.Feed` updates. Reads are synchronous, so each sees one revision.
+    """The watch cache of one resource, updated by `feed.Feed`.
 
-    `mirrors` are caches or feeds of the same objects in other versions, which are updated with this
-    one. `floor` is the oldest revision at which a watch can start. Changes have sequence numbers,
-    counted from the start of the server; `first_sequence` is the oldest in the window. `generation`
-    counts the full reloads.
+    Reads are synchronous, so each read sees a single revision. `mirrors` are the caches or feeds of
+    the same objects in other API versions, and receive every update too. `floor` is the oldest
+    revision at which a watch can start. Changes are numbered sequentially from the start of the
+    server, and `first_sequence` is the number of the oldest retained change. `generation` counts
+    the full reloads.
     """
 
     def __init__(
@@ -41,7 +42,7 @@ class ResourceCache:
         *,
         converted: bool = False,
     ):
-        """`converted`: the cache is fed objects that are already in its version."""
+        """Create a cache. Set `converted` if incoming objects are already in its API version."""
         self.resource = resource
         self._fields_of = fields_of
         self.form = AS_SERVED if converted else views.of(resource)
@@ -68,7 +69,10 @@ class ResourceCache:
     # -- feeding -----------------------------------------------------------------------------
 
     def replace(self, stored: Sequence[tuple[str, bytes, int]], revision: int) -> None:
-        """Reload from (key, value, mod revision). The history is lost, so all watches end."""
+        """Replace the contents with the given (key, value, mod revision) tuples.
+
+        The change history is lost, so all watches are closed.
+        """
         items = {key: self.entry(key, value, rev) for key, value, rev in stored}
         self._entries = SortedDict(items)
         self.first_sequence = self.end_sequence
@@ -83,7 +87,7 @@ class ResourceCache:
             listener()
 
     def put(self, key: str, stored: bytes, revision: int) -> None:
-        """An object was written. The caller calls `notify` after the last of a revision."""
+        """Add or update an object. The caller must call `notify` after a revision's last change."""
         entry = self.entry(key, stored, revision)
         previous = self._entries.get(key)
         self._entries[key] = entry
@@ -92,7 +96,7 @@ class ResourceCache:
             mirror.put(key, stored, revision)
 
     def delete(self, key: str, revision: int) -> None:
-        """An object was removed."""
+        """Remove an object from the cache."""
         previous = self._entries.pop(key, None)
         if previous is not None:
             self._remember(Change(key, revision, None, previous))
@@ -110,15 +114,15 @@ class ResourceCache:
             self.first_sequence += 1
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """Call `listener` on every change. It must return quickly.
+        """Register a listener that is called on every change. It must return quickly.
 
-        Watchers are notified in batches, whereas a listener runs before any reader that waits for
-        the change's revision continues.
+        Unlike watchers, which are notified in batches, a listener runs before any reader that is
+        waiting for the change's revision.
         """
         self._listeners.append(listener)
 
     def end(self, error: status.ApiError) -> None:
-        """End all watches, because this cache is no longer updated."""
+        """Close all watches with the given error, because this cache is no longer updated."""
         for watcher in list(self._watchers):
             watcher.end(error)
 
@@ -147,18 +151,20 @@ class ResourceCache:
         return entry
 
     def entries(self, prefix: str, after: str = "") -> Iterator[Entry]:
-        """In key order, those under a prefix that come after a key."""
+        """Iterate in key order over the entries with a key prefix, starting after the key
+        `after`.
+        """
         entries = self._entries
         keys_ = entries.irange(after or prefix, prefix + LAST, inclusive=(not after, True))
         return map(entries.__getitem__, keys_)
 
     def select(self, selection: Selection, after: str = "") -> Iterator[Entry]:
-        """The entries of a selection, in key order."""
+        """Iterate in key order over the entries that match a selection."""
         found = self.entries(selection.prefix, after)
         return filter(selection.matches, found) if selection.selective else found
 
     def count(self, prefix: str, after: str = "") -> int:
-        """The number of entries under a prefix, after a key."""
+        """Count the entries with a key prefix, starting after the key `after`."""
         entries = self._entries
         start = entries.bisect_right(after) if after else entries.bisect_left(prefix)
         return int(entries.bisect_right(prefix + LAST) - start)
@@ -173,9 +179,10 @@ class ResourceCache:
         ended: Callable[[status.ApiError], None],
         ready: Callable[[], bool],
     ) -> Watcher:
-        """Return a watcher of the changes after `revision`. Raises 410 if it is too old.
+        """Create a watcher for the changes after `revision`. Raises 410 if the revision is too
+        old.
 
-        Nothing is delivered before the first `resume`.
+        The watcher delivers nothing until its `resume` method is called.
         """
         if revision < self.floor:
             raise status.gone(f"too old resource version: {revision} ({self.floor})")
@@ -188,7 +195,7 @@ class ResourceCache:
         self._watchers.pop(watcher, None)
 
     def sequence_after(self, revision: int) -> int:
-        """The sequence number of the first change after a revision."""
+        """Return the sequence number of the first change after a revision."""
         newer = 0
         for change in reversed(self._window):
             if change.revision <= revision:
@@ -197,10 +204,12 @@ class ResourceCache:
         return self.end_sequence - newer
 
     def batch(self, start: int, end: int, selection: Selection) -> tuple[Batch, int]:
-        """Return the selected changes of a part of the window, and the next sequence number.
+        """Return a batch of the matching changes in a sequence range, and the next sequence
+        number.
 
-        Watchers with the same position and selection share the batch. Large changes end it before
-        `end`. `selection` must be a watcher's, because selections are compared by identity.
+        Watchers with the same position and selection share the batch. If the changes are large, the
+        batch stops before `end`. Pass the watcher's own `selection` object, because selections are
+        compared by identity.
         """
         place = (start, end, id(selection))
         found = self._batches.get(place)
@@ -212,11 +221,12 @@ class ResourceCache:
         if len(changes) > 1:
             changes = next(pieces(changes, lambda change: change.size_bytes))
         batch, end = Batch(selection.chosen(changes), changes[-1].revision), start + len(changes)
-        self._batches[place] = selection, batch, end  # which keeps the selection, and so its id
+        # Holding a reference to the selection keeps its id unique.
+        self._batches[place] = selection, batch, end
         return batch, end
 
     def changes_from(self, sequence: int, limit: int) -> Sequence[Change]:
-        """Changes of the window, oldest first."""
+        """Return up to `limit` changes, oldest first, starting at a sequence number."""
         start = sequence - self.first_sequence
         if len(self._window) - start <= 8:  # fast path for the newest few
             return [self._window[i] for i in range(start, len(self._window))][:limit]
@@ -224,7 +234,10 @@ class ResourceCache:
 
 
 def by_prefix(caches: Mapping[Resource, ResourceCache]) -> dict[str, ResourceCache]:
-    """The caches that the feed fills, by key prefix; views of the same objects are mirrors."""
+    """Index the caches by key prefix.
+
+    If several API versions share a prefix, the later caches become mirrors of the first.
+    """
     found: dict[str, ResourceCache] = {}
     for resource, cache in caches.items():
         first = found.setdefault(keys.prefix(resource), cache)

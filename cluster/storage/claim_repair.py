@@ -1,8 +1,9 @@
-"""Repairs the claims of Services: restores missing ones and releases orphaned ones.
+"""Repairs the allocation records (claims) of Services' cluster IPs and node ports.
 
-Claims and Services are written in one transaction, so repairs are needed only if an IPAddress was
-deleted or the store was modified directly. Like upstream's repair loops, this only reports a value
-that two Services hold.
+Missing claims are restored and orphaned claims are released. Claims and Services are written in one
+transaction, so repairs are needed only if an IPAddress was deleted or the store was modified
+directly. As in upstream's repair loops, a value that two Services hold is reported but not
+repaired.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class Plan:
 
 
 def plan(services: list[KeyValue], held: Mapping[str, KeyValue]) -> Plan:
-    """Plan the repairs from a consistent view of Services and claims (pure)."""
+    """Compute the necessary repairs from a consistent snapshot of Services and claims."""
     found, strategy = Plan(), ServiceStrategy()
     holders: dict[str, KeyValue] = {}
     for kv in services:
@@ -58,7 +59,7 @@ def plan(services: list[KeyValue], held: Mapping[str, KeyValue]) -> Plan:
 
 
 def _ours(kv: KeyValue) -> bool:
-    """Return whether the API server manages this claim. Others can create IPAddresses too."""
+    """Return whether the API server manages this claim. Users can also create IPAddresses."""
     if not kv.key.startswith(IP_CLAIMS.encode()):
         return True
     labels = encoding.decode(kv.value)["metadata"].get("labels") or {}
@@ -73,7 +74,7 @@ def _says(kv: KeyValue, claim: str, holder: str) -> bool:
 
 
 class ClaimRepair:
-    """Repairs claims while `run` is running. Several servers can run it concurrently."""
+    """A loop that repairs IP and port claims. Several API servers can run it concurrently."""
 
     def __init__(self, store: Store, seams: Seams, interval_s: float = INTERVAL_S) -> None:
         self._store, self._seams, self._interval_s = store, seams, interval_s

@@ -1,8 +1,9 @@
-"""Cluster-wide unique values (cluster IPs, node ports): one store key each.
+"""Allocates cluster-wide unique values, such as cluster IPs and node ports.
 
-The claim is part of the same transaction as the object that holds it, so several API servers
-cannot give out one value twice, and a claim never outlives or precedes its holder. The claim of an
-address is the IPAddress object itself.
+Each allocated value has a key in the store, called a claim. The claim is written in the same
+transaction as the object that holds the value. API servers therefore cannot allocate a value twice,
+and a claim exists exactly as long as its holder. For an IP address, the claim is the IPAddress
+object.
 """
 
 from __future__ import annotations
@@ -31,16 +32,20 @@ Cidrs = Callable[[], Iterable[Object]]
 
 
 class Allocator:
-    """Proposes values, which the transaction checks. After collisions, it reads the taken ones."""
+    """Proposes cluster IPs and node ports, which the write transaction then checks.
+
+    Proposals are random at first. After repeated collisions, the allocator reads the allocated
+    values from the store.
+    """
 
     def __init__(
         self, store: Store, service_cidr: str, randomness: Random, cidrs: Cidrs = lambda: ()
     ) -> None:
-        """`service_cidr`: one range, or one of each IP family."""
+        """Create an allocator. `service_cidr` has one range, or one range per IP family."""
         self._store, self._randomness, self._cidrs = store, randomness, cidrs
         self._own = {ip_families.of(e): _network(e) for e in ip_families.each(service_cidr)}
         self.families = tuple(self._own)
-        """The primary one first."""
+        """The IP families, with the primary family first."""
 
     @property
     def first_address(self) -> str:
@@ -53,7 +58,7 @@ class Allocator:
         return service_networks.networks(own, self._cidrs()) if own else ()
 
     def propose(self, kind: str, family: str = "") -> str:
-        """Return a random value of the range. Raises 500 if there is no network."""
+        """Return a random node port or IP address. Raises 500 if the IP family has no network."""
         if kind == PORT_CLAIMS:
             return str(self._randomness.choice(NODE_PORTS))
         found = self.networks(family)
@@ -140,7 +145,7 @@ def taken_cause(claim: str, field: str) -> Cause:
 
 
 def content(claim: str, holder: str, uid: str, now_s: float) -> bytes:
-    """What is stored as a claim; `holder` is the key of the object that holds it."""
+    """Return the value to store for a claim. `holder` is the key of the object that owns it."""
     if not claim.startswith(IP_CLAIMS):
         return holder.encode()
     address = claim.removeprefix(IP_CLAIMS)
@@ -167,9 +172,9 @@ def content(claim: str, holder: str, uid: str, now_s: float) -> bytes:
 def operations(
     old: Mapping[str, str], new: Mapping[str, str], stored: Callable[[str], bytes]
 ) -> tuple[list[Compare], list[Op]]:
-    """Return the compares and operations that change a holder's claims to `new`.
+    """Return the comparisons and operations that change an object's claims from `old` to `new`.
 
-    `stored` returns the value to store for a claim.
+    The `stored` callback returns the value to store for a claim.
     """
     if not old and not new:
         return [], []

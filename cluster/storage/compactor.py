@@ -29,6 +29,6 @@ async def run(store: Store, seams: Seams, feed: Feed, interval_s: float = INTERV
         except Compacted:
             pass  # another server has already compacted
         except StoreError as error:
-            log.warning("the store could not be compacted to %d: %s", earlier, error)
+            log.warning("failed to compact the store to revision %d: %s", earlier, error)
             continue
         earlier = feed.revision

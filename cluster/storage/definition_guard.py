@@ -1,7 +1,7 @@
 """Allows creating a custom resource only while its CRD exists and is not being deleted.
 
-Like the namespace check, this is part of the creating transaction. No object can therefore be
-created after the server has begun to delete them all.
+Like the namespace check, this check is part of the transaction that creates the object. No object
+can therefore be created after the server has started to delete the CRD's objects.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from raftstore.types import Compare, Store
 
 
 class DefinitionGuard:
-    """`key` is the CRD's key in the store and in `cache`."""
+    """Checks that a CRD exists when one of its objects is created.
+
+    `key` is the CRD's key in the store and in `cache`.
+    """
 
     def __init__(self, guard: Guard, store: Store, cache: ResourceCache, key: str) -> None:
         self._guard, self._store, self._cache, self._key = guard, store, cache, key
@@ -24,7 +27,10 @@ class DefinitionGuard:
         """The last cached revision of the CRD, and whether it was terminating."""
 
     async def check(self, resource: Resource, obj: Object, fresh: bool) -> list[Compare]:
-        """404 if there is no such definition any more, 405 if it is being deleted."""
+        """Return the comparisons for creating `obj`.
+
+        Raises 404 if the CRD no longer exists, and 405 if it is being deleted.
+        """
         compares = await self._guard.check(resource, obj, fresh)
         found = None if fresh else self._cached()
         revision, is_terminating = found or await self._stored()

@@ -1,6 +1,6 @@
-"""What a deletion does to an object: removes it, marks it, or leaves it as it is (pure).
+"""Decides whether a delete request removes an object, marks it as terminating or has no effect.
 
-Follows upstream's rest.BeforeDelete and the registry store's finalizer handling.
+The rules follow upstream's rest.BeforeDelete and the registry store's finalizer handling.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _BY_PROPAGATION = {ORPHAN: ORPHAN_FINALIZER, FOREGROUND: FOREGROUND_FINALIZER}
 
 
 def begin(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float) -> Outcome:
-    """Apply a deletion to `obj`. The outcome "keep" means that it is already terminating."""
+    """Apply a delete request to `obj`. The outcome is "keep" if it is already terminating."""
     metadata = obj["metadata"]
     before = (metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds"))
     finalizers = list(metadata.get("finalizers") or ())
@@ -53,7 +53,11 @@ def _mark(obj: Object, grace_s: int, now_s: float) -> None:
 
 
 def _propagation(metadata: Object, strategy: Strategy, options: DeleteOptions) -> str:
-    """Return the requested policy, else none if a finalizer sets one, else the kind's default."""
+    """Return the propagation policy for a deletion.
+
+    The requested policy takes precedence. Without one, the kind's default applies, unless a
+    finalizer already specifies a policy.
+    """
     if strategy.expires:
         return ""  # events have no dependents, and no controller would remove the finalizer
     said = any(f in _BY_PROPAGATION.values() for f in metadata.get("finalizers") or ())
@@ -61,7 +65,10 @@ def _propagation(metadata: Object, strategy: Strategy, options: DeleteOptions) -
 
 
 def _set_propagation(metadata: Object, propagation: str) -> None:
-    """The garbage collector reads the policy from a finalizer; no policy keeps what is there."""
+    """Set the finalizer from which the garbage collector reads the propagation policy.
+
+    An empty policy leaves the finalizers unchanged.
+    """
     if not propagation:
         return
     rest = [f for f in metadata.get("finalizers") or () if f not in _BY_PROPAGATION.values()]
@@ -74,7 +81,7 @@ def _set_propagation(metadata: Object, propagation: str) -> None:
 
 
 def is_finished(obj: Object, strategy: Strategy) -> bool:
-    """Whether an object that is being deleted has nothing left to wait for."""
+    """Return whether a terminating object has no grace period or finalizers left."""
     metadata = obj["metadata"]
     if not metadata.get("deletionTimestamp") or metadata.get("deletionGracePeriodSeconds"):
         return False

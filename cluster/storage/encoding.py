@@ -1,8 +1,8 @@
-"""Objects as bytes: encoded once, on write; the resourceVersion is spliced in on reading.
+"""Encodes objects for the store. An object is encoded only once, when it is written.
 
-The stored form is compact JSON whose first keys are kind, apiVersion and metadata, so that the
-place of the resourceVersion is found without parsing. The revision of a key in the store *is*
-the resourceVersion, so it is not stored.
+The resourceVersion is not stored, because it is the revision of the object's key. It is spliced
+into the bytes when the object is read. The stored form is compact JSON whose first keys are kind,
+apiVersion and metadata, so the insertion point can be found without parsing.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _NOT_STORED = ("resourceVersion", "selfLink")
 
 
 def encode(obj: Object) -> bytes:
-    """The stored form. `metadata` must not be empty; the object itself is not changed."""
+    """Encode an object for the store, without modifying it. `metadata` must not be empty."""
     metadata = {k: v for k, v in obj["metadata"].items() if k not in _NOT_STORED}
     ordered = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "metadata": metadata}
     ordered.update((k, v) for k, v in obj.items() if k not in ordered)
@@ -32,10 +32,10 @@ def encode(obj: Object) -> bytes:
 
 
 def encode_bounded(obj: Object, previous_bytes: int = 0) -> bytes:
-    """Encode an object for a write. Raises TooLarge.
+    """Encode an object for a write. Raises TooLarge if it exceeds the size limits.
 
-    Like kube-apiserver, drop managedFields if the object only fits without them. An object that
-    was stored before the limits existed can be updated as long as it does not grow.
+    As in kube-apiserver, managedFields is dropped if that makes the object fit. An object that was
+    stored before the limits existed can be updated as long as it does not grow.
     """
     data = encode(obj)
     if len(data) <= previous_bytes or _excess(obj, data) is None:
@@ -58,7 +58,7 @@ def _excess(obj: Object, data: bytes) -> TooLarge | None:
 
 
 def decode(data: bytes) -> Object:
-    """An object from its stored or its spliced form."""
+    """Decode an object from JSON, with or without a spliced-in resourceVersion."""
     obj: Object = json_codec.loads(data)
     return obj
 
@@ -79,9 +79,10 @@ def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
 
 
 def _end_of_value(text: str, start: int) -> int:
-    """Find the end of a nested JSON value.
+    """Return the offset at which the JSON value that begins at `start` ends.
 
-    orjson reports the position of trailing text before it builds any Python object.
+    This is fast because orjson reports the position of trailing text before it builds any Python
+    objects.
     """
     try:
         orjson.loads(text[start:])
@@ -91,9 +92,10 @@ def _end_of_value(text: str, start: int) -> int:
 
 
 def copied(obj: Object) -> Object:
-    """A deep copy of an object; ten times as quick as copy.deepcopy.
+    """Return a deep copy of an object, ten times faster than `copy.deepcopy`.
 
-    Its managedFields, often half of it, are shared: their trees are never changed in place.
+    The copy shares `managedFields` with the original. That field often makes up half of an object
+    and is never modified in place.
     """
     metadata = obj.get("metadata")
     if not metadata or "managedFields" not in metadata:
@@ -105,20 +107,23 @@ def copied(obj: Object) -> Object:
 
 
 def splice(stored: bytes, revision: int) -> bytes:
-    """The form that clients see: the stored form with its resourceVersion."""
+    """Insert the resourceVersion into a stored object's JSON, for sending to clients."""
     at = stored.index(_METADATA) + len(_METADATA)
     return b'%b"resourceVersion":"%d",%b' % (stored[:at], revision, stored[at:])
 
 
 def resplice(spliced: bytes, revision: int) -> bytes:
-    """The same object under another resourceVersion (a deletion shows its own revision)."""
+    """Replace the resourceVersion in an object's JSON.
+
+    A DELETED watch event uses this to report the revision of the deletion.
+    """
     start = spliced.index(_METADATA) + len(_METADATA) + len(_VERSION)
     end = spliced.index(b'"', start)
     return b"%b%d%b" % (spliced[:start], revision, spliced[end:])
 
 
 def unsplice(spliced: bytes) -> bytes:
-    """The stored form of what `splice` made."""
+    """Remove the resourceVersion that `splice` inserted into an object's JSON."""
     start = spliced.index(_METADATA) + len(_METADATA)
     end = spliced.index(b'"', start + len(_VERSION)) + 2
     return spliced[:start] + spliced[end:]

@@ -1,4 +1,4 @@
-"""What the cache keeps of an object: its bytes, and the few parsed parts that selectors need."""
+"""Watch cache entries, which hold an object's bytes and the parsed fields that selectors need."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ class Entry:
         self.message: bytes | None = None
 
     def decode(self) -> Object:
-        """A fresh object; the caller may change it."""
+        """Decode a new copy of the object, which the caller may modify."""
         return encoding.decode(self.data)
 
 
 def read(key: str, stored: bytes, revision: int, fields_of: FieldsOf) -> Entry:
-    """An entry from what the store holds."""
+    """Build a cache entry from an object's stored bytes."""
     if len(stored) <= OUTLINE_BYTES:
         return _entry(key, stored, revision, encoding.decode(stored), fields_of)
     metadata_only = not fields_of({"metadata": {}})
@@ -58,9 +58,10 @@ def _entry(key: str, stored: bytes, revision: int, obj: Object, fields_of: Field
 
 
 class Change:
-    """One change in the watch window. `entry` is None for a deletion, `previous` for a creation.
+    """One change in the watch cache's history.
 
-    Its frames are encoded once per format and shared by all watchers.
+    `entry` is None for a deletion, and `previous` is None for a creation. The watch events for a
+    change are encoded once per format and shared by all watchers.
     """
 
     __slots__ = ("_frames", "_gone", "entry", "key", "previous", "revision")
@@ -73,11 +74,11 @@ class Change:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the larger of the two versions."""
+        """The size of the old or the new object, whichever is larger."""
         return max(len(each.data) for each in (self.entry, self.previous) if each is not None)
 
     def subject(self, type_: EventType) -> bytes:
-        """The object that an event of this type shows."""
+        """Return the encoded object to send in a watch event of this type."""
         if type_ != "DELETED":
             assert self.entry is not None
             return self.entry.data
@@ -87,7 +88,10 @@ class Change:
         return self._gone
 
     def frame(self, form: Hashable, type_: EventType, make: Callable[[str, bytes], bytes]) -> bytes:
-        """The framed event in a form, made by `make(type, object bytes)` on first use."""
+        """Return the watch event encoded in the format `form`.
+
+        The result is built with `make(type, object bytes)` on first use and then cached.
+        """
         key = (form, type_)
         frame = self._frames.get(key)
         if frame is None:

@@ -10,7 +10,11 @@ REUSE_S = 60.0
 
 
 class SharedLeases:
-    """Leases of at least `ttl_s`; an object lives up to REUSE_S (or 5%) longer than asked."""
+    """Provides store leases that are shared between expiring objects.
+
+    An object lives for at least `ttl_s`. Because its lease is reused, it may live longer, by at
+    most REUSE_S or 5% of the TTL.
+    """
 
     def __init__(self, store: Store, seams: Seams, ttl_s: int) -> None:
         self._store, self._seams, self._ttl_s = store, seams, ttl_s
@@ -20,7 +24,7 @@ class SharedLeases:
         self._left = 0
 
     async def current(self) -> int:
-        """The lease to put a new object under."""
+        """Return the ID of the lease to attach a new object to, and grant a new lease if needed."""
         now_s = self._seams.clock.now()
         if now_s >= self._until_s or self._left <= 0:
             lease = await self._store.lease_grant(round(self._ttl_s + self._reuse_s))

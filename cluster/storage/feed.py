@@ -29,7 +29,7 @@ WAIT_S = 3.0
 """How long a read may wait for its revision, as in upstream's cacher."""
 RETRY_S = (0.05, 2.0)
 REST, SHORT_REST_S = 10, 0.01
-"""The pause after watchers were notified: REST times as long as that took, SHORT_REST_S at most."""
+"""The pause after notifying watchers is REST times the time taken, capped at SHORT_REST_S."""
 
 
 Stored = tuple[str, bytes, int]
@@ -37,7 +37,7 @@ Stored = tuple[str, bytes, int]
 
 
 class Follower(Protocol):
-    """Receives the changes of a resource: its `ResourceCache`, or those of all its versions."""
+    """Receives a resource's changes and applies them to the caches of one or more API versions."""
 
     def replace(self, stored: Sequence[Stored], revision: int) -> None: ...
 
@@ -49,7 +49,7 @@ class Follower(Protocol):
 
 
 class Progress(Protocol):
-    """The revision that a reader sees, and ways to wait for a newer one."""
+    """Reports the revision that a cache has reached, and lets readers wait for a newer revision."""
 
     @property
     def revision(self) -> int: ...
@@ -59,15 +59,18 @@ class Progress(Protocol):
     async def fresh(self) -> None: ...
 
     async def fresh_below(self, prefix: str) -> int:
-        """Like `fresh`, for the keys with this prefix. Return the revision that they are at."""
+        """Wait until the cached keys with this prefix are up to date, and return their revision."""
         ...
 
 
 class Feed:
-    """`start` returns at once; `ready` is set while the caches follow the store."""
+    """Keeps the watch caches in sync with the store.
+
+    `start` returns immediately. The `ready` event is set while the caches are in sync.
+    """
 
     def __init__(self, store: Store, seams: Seams, caches: Mapping[str, Follower]) -> None:
-        """`caches`: by key prefix ("/registry/pods/")."""
+        """Create a feed. `caches` is indexed by key prefix, such as "/registry/pods/"."""
         self._store, self._seams = store, seams
         self._caches: dict[str, Follower] = dict(caches)
         self._loading: dict[str, list[Event]] = {}
@@ -96,10 +99,10 @@ class Feed:
     # -- resources that come and go ------------------------------------------------------------
 
     async def add(self, prefix: str, cache: Follower) -> None:
-        """Add a cache, and return when it has everything that was stored before the call.
+        """Add a cache, and wait until it contains everything that was stored before the call.
 
-        Events that arrive during the initial read are buffered, and applied if the read did not
-        include them. Later events that the read did include are skipped.
+        Events that arrive during the initial read are buffered and applied afterwards. Events that
+        the read already reflects are skipped, even if they arrive later.
         """
         kept = self._loading[prefix] = []
         self._caches[prefix] = cache
@@ -118,12 +121,14 @@ class Feed:
         cache.notify()
 
     async def read(self, prefix: str) -> tuple[list[Stored], int]:
-        """All that the store holds under a prefix, and the revision of that."""
+        """Read all keys with a prefix from the store. Returns them with the revision of the
+        read.
+        """
         revision, found = await self._read_all(prefix)
         return [(kv.key.decode(), kv.value, kv.mod_revision) for kv in found], revision
 
     def remove(self, prefix: str) -> None:
-        """Stop updating this cache."""
+        """Stop updating the cache for this key prefix."""
         for known in (self._caches, self._loading, self._loaded):
             known.pop(prefix, None)
 
@@ -138,19 +143,19 @@ class Feed:
                 backoff.reset()
                 await self._follow()
             except Compacted:
-                log.warning("the store compacted revision %d: loading again", self.revision)
+                log.warning("revision %d was compacted; reloading the caches", self.revision)
                 self.ready.clear()
             except StoreError as error:
-                log.warning("the store cannot be followed: %s", error)
-            except Exception as error:  # a change could not be applied: loading again
+                log.warning("failed to watch the store: %s", error)
+            except Exception as error:  # A change could not be applied, so reload.
                 self._tasks.failed("watch cache", error)
                 self.ready.clear()
             await self._seams.clock.sleep(backoff.next_s())
 
     async def _load(self) -> None:
-        """Load a past revision, so that the watch replays the recent history.
+        """Load the caches at a past revision, so that the watch replays the recent history.
 
-        The caches are ready once they reach the revision that was current at the start.
+        The caches become ready when they reach the revision that was current when loading began.
         """
         self._newest = (await self._store.range(b"\0", count_only=True)).revision
         past = 0 if self.loaded else HISTORY_REVISIONS
@@ -169,7 +174,7 @@ class Feed:
         self._advance(revision)
 
     async def _read_past(self, revision: int) -> tuple[int, list[KeyValue]]:
-        """Read everything at a revision, or at the oldest one that has not been compacted."""
+        """Read all keys at a revision. If it was compacted, use the oldest available revision."""
         try:
             return await self._read_all(revision=revision)
         except Compacted as error:
@@ -196,7 +201,7 @@ class Feed:
         watch = self._store.watch(b"\0", ALL_FROM, start_revision=self.revision + 1)
         try:
             async for batch in watch:
-                # In order, not as a set: a simulation tells watchers in the same order every time.
+                # Keep the order, so that a simulation notifies the watchers deterministically.
                 touched = dict.fromkeys(map(self._apply, batch.events))
                 self._advance(batch.revision)
                 self._untold.update((cache, None) for cache in touched if cache is not None)
@@ -208,10 +213,10 @@ class Feed:
                     await close()  # type: ignore[misc]
 
     def _tell_soon(self) -> None:
-        """Notify watchers at once, or after the pause that follows the last notification.
+        """Notify the watchers now, or when the pause after the last notification has elapsed.
 
-        With many watchers a notification takes long. The pause lets changes gather, so that they go
-        out together.
+        Notifying many watchers is slow. The pause lets changes accumulate, so that they are sent in
+        one batch.
         """
         wait_s = self._rested_s - self._seams.clock.now()
         if wait_s <= 0:
@@ -246,7 +251,9 @@ class Feed:
         return cache
 
     def _prefix(self, key: str) -> str:
-        """`/registry/pods/` or `/registry/apps/deployments/`: the first that is a cache's."""
+        """Return a key's resource prefix, such as `/registry/pods/` or
+        `/registry/apps/deployments/`.
+        """
         parts = key.split("/", 4)
         if len(parts) < 4:
             return ""
@@ -265,7 +272,10 @@ class Feed:
     # -- consistency -------------------------------------------------------------------------
 
     async def reach(self, revision: int) -> None:
-        """Wait until the caches hold `revision`; 504 ResourceVersionTooLarge after WAIT_S."""
+        """Wait until the caches reach `revision`.
+
+        Raises ResourceVersionTooLarge (504) after WAIT_S seconds.
+        """
         if self.revision >= revision and self.ready.is_set():
             return
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -301,7 +311,10 @@ class Feed:
         return await answer
 
     async def _ask(self) -> None:
-        """Send one request at a time. Callers that arrive meanwhile share the next one."""
+        """Fetch the store's revision for the waiting callers, with one request at a time.
+
+        Callers that arrive during a request share the next request.
+        """
         answers: list[asyncio.Future[int]] = []
         try:
             while self._asking:
@@ -322,8 +335,9 @@ class Feed:
 
 
 def rest_s(round_s: float) -> float:
-    """The pause after a notification that took `round_s` (pure).
+    """Return how long to pause after a round of notifications that took `round_s` seconds.
 
-    So notifications take a tenth of the time if they are short, and half of it at most.
+    With this pause, short rounds use about a tenth of the elapsed time, and long rounds use at most
+    half.
     """
     return max(round_s, min(REST * round_s, SHORT_REST_S))

@@ -1,8 +1,8 @@
 """Rejects the writes of a leader whose term has ended, however late they arrive.
 
-A Lease claims one key for its current term (see `cluster.machinery.builtin.lease`). A write that
-names a term checks that key in its own transaction, so the store commits it before the term ends or
-not at all.
+Each Lease owns a store key that identifies its current term (see
+`cluster.machinery.builtin.lease`). A fenced write checks that key in its own transaction, so the
+store commits the write before the term ends or not at all.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LEASES = resources.find("leases.coordination.k8s.io")
 
 
 class FencedStore:
-    """A store whose writes succeed only during one term. Reads pass through."""
+    """A store wrapper whose writes succeed only during one leadership term. Reads pass through."""
 
     def __init__(self, store: Store, fence: Fence) -> None:
         self._store, self._fence = store, fence

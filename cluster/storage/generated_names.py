@@ -11,7 +11,10 @@ SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def name_suffix(seams: Seams) -> str:
-    """Return five random characters. They come from one draw, because each is a system call."""
+    """Return five random characters.
+
+    They are derived from a single random number, because each random number costs a system call.
+    """
     base = len(SUFFIX_LETTERS)
     drawn, suffix = seams.randomness.randrange(base**5), ""
     for _ in range(5):

@@ -35,7 +35,10 @@ _TOKEN_VERSION = "meta.k8s.io/v1"
 
 @dataclass(frozen=True, slots=True)
 class ListOptions:
-    """`resource_version` "" is a consistent read, "0" takes what is there."""
+    """The options of a list request.
+
+    An empty `resource_version` requests a consistent read, and "0" accepts any cached state.
+    """
 
     selection: Selection
     resource_version: str = ""
@@ -46,7 +49,11 @@ class ListOptions:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """`remaining` is None where it is not known (selectors) or nothing remains."""
+    """One page of a list.
+
+    `remaining` counts the items after this page. It is None on the last page, and if a selector
+    makes the count unknown.
+    """
 
     revision: int
     entries: list[Entry]
@@ -55,7 +62,7 @@ class Page:
 
 
 class Lister:
-    """Lists of one resource."""
+    """Serves list requests for one resource."""
 
     def __init__(
         self,
@@ -64,12 +71,14 @@ class Lister:
         cache: ResourceCache,
         form: StoredForm | None = None,
     ) -> None:
-        """`form`: how objects are stored, unless it is that of the cache."""
+        """Create a lister. `form` converts stored objects, and defaults to the cache's
+        converter.
+        """
         self._store, self._feed, self._cache = store, feed, cache
         self._form = form or cache.form
 
     async def list(self, asked: ListOptions) -> Page:
-        """One page. Errors: 400, 410 Expired, 504 ResourceVersionTooLarge."""
+        """Return one page of a list. Raises 400, 410 Expired or 504 ResourceVersionTooLarge."""
         if asked.continue_:
             return await self._continued(asked, decode_continuation(asked.continue_))
         if asked.match == EXACT:
@@ -108,8 +117,8 @@ class Lister:
             raise status.resource_version_too_large(revision, error.revision) from None
 
     async def _is_known(self, revision: int) -> bool:
-        """Return whether the cache reaches the revision within the waiting time."""
-        if self._feed.revision >= revision:  # also while it is loaded anew
+        """Wait for the cache to reach the revision. Returns False on a timeout."""
+        if self._feed.revision >= revision:  # This also holds during a reload.
             return True
         with contextlib.suppress(status.ResourceVersionTooLarge):
             await self._feed.reach(revision)
@@ -117,7 +126,10 @@ class Lister:
         return False
 
     async def _kept(self, revision: int) -> bool:
-        """Whether the store still has the revision: the cache must not outlive compaction."""
+        """Return whether the store still has the revision.
+
+        The cache must not serve a revision that the store has compacted.
+        """
         try:
             await self._store.range(b"\0", revision=revision, count_only=True)
         except (Compacted, FutureRevision):
@@ -143,7 +155,10 @@ class Lister:
         return Page(revision, entries, _token(asked, revision, last), left)
 
     async def _from_store(self, asked: ListOptions, revision: int, after: str) -> Page:
-        """Read in slices until the page is full. One extra object shows whether more follow."""
+        """Read a page from the store, in batches until the page is full.
+
+        One extra object is read to find out whether there is a next page.
+        """
         prefix, selection = asked.selection.prefix, asked.selection
         start, end = (after.encode() + b"\0" if after else prefix.encode()), prefix_end(prefix)
         size = SCAN_KEYS if selection.selective or not asked.limit else asked.limit + 1
@@ -172,7 +187,7 @@ class Lister:
 async def matching(
     selection: Selection, entries: Iterable[Entry], limit: int | None = None
 ) -> list[Entry]:
-    """Return the first entries that match. A costly selector is matched in a worker thread."""
+    """Return up to `limit` matching entries. An expensive selector runs in a worker thread."""
     if selection.is_costly:
         found = islice(filter(selection.matches, [*entries]), limit)
         return await offload.in_thread(partial(list, found))
@@ -192,7 +207,7 @@ def _token(asked: ListOptions, revision: int, last: str) -> str:
 class Continuation:
     revision: int
     key: str
-    """The last key of the page before, without the prefix of the list."""
+    """The last key of the previous page, without the list's key prefix."""
 
     def encode(self) -> str:
         fields = {"v": _TOKEN_VERSION, "rv": self.revision, "start": self.key}

@@ -1,7 +1,7 @@
-"""A namespaced object can be created only while its namespace exists and is not terminating.
+"""Allows creating a namespaced object only while its namespace exists and is not terminating.
 
-The check is part of the creating transaction: it compares the namespace's revision, so an
-object cannot slip in behind the namespace controller's back.
+The transaction that creates the object also compares the namespace's revision, so a creation cannot
+race with the namespace controller's cleanup.
 """
 
 from __future__ import annotations
@@ -23,21 +23,25 @@ _DELETED = _DELETION.encode()
 
 
 class Guard(Protocol):
-    """What must hold when an object is created."""
+    """A precondition for creating an object."""
 
     async def check(self, resource: Resource, obj: Object, fresh: bool) -> list[Compare]:
-        """The compares of the creating transaction; `fresh`: do not trust a cache."""
+        """Return the comparisons to add to the create transaction. `fresh` bypasses the cache."""
         ...
 
 
 class NamespaceGuard:
-    """Checks namespaces in `cache`, and in the store if they are not cached."""
+    """Checks that an object's namespace exists, in the cache or, on a miss, in the store."""
 
     def __init__(self, store: Store, cache: ResourceCache) -> None:
         self._store, self._cache = store, cache
 
     async def check(self, resource: Resource, obj: Object, fresh: bool) -> list[Compare]:
-        """The compares for creating `obj`. Raises 404 or 403 as upstream's NamespaceLifecycle."""
+        """Return the comparisons for creating `obj`.
+
+        Like upstream's NamespaceLifecycle plugin, this raises 404 if the namespace does not exist,
+        and 403 if it is terminating.
+        """
         if not resource.namespaced:
             return []
         name = obj["metadata"]["namespace"]

@@ -1,12 +1,13 @@
 """Keeps the CPU-bound steps of large requests off the event loop.
 
-A request is marked as large when it meets a large body or object (`account`). From then on
-`compute` runs each step in a worker thread; for all other requests it is a plain call. A step may
-change objects that belong to its request, but must not use seams, asyncio or the watch cache.
+`account` marks a request as large when it handles a large body or object. From then on, `compute`
+runs each of the request's steps in a worker thread. For all other requests, `compute` is a plain
+function call. A step may change objects that belong to its request, but must not use seams, asyncio
+or the watch cache.
 
-Each user occupies at most one worker thread, and has at most one huge write in progress. The
-second rule bounds the memory that one user's decoded objects take. Huge writes have separate
-threads, so that they cannot occupy the threads that other large requests need.
+Each user occupies at most one worker thread, and has at most one huge write in progress. The second
+rule bounds the memory that one user's decoded objects take. Huge writes have separate threads, so
+that they cannot occupy the threads that other large requests need.
 """
 
 from __future__ import annotations
@@ -91,7 +92,10 @@ def mark_large() -> None:
 
 
 async def account(data: bytes) -> None:
-    """Record that the current request is about to decode this body or object in order to write."""
+    """Mark the current write request as large if the JSON that it is about to decode is large.
+
+    If the JSON exceeds HUGE_BYTES, also wait for the user's other huge writes to finish.
+    """
     if is_large(data) and (scope := _scope.get()) is not None:
         scope.large = True
         if len(data) > HUGE_BYTES:

@@ -16,7 +16,7 @@ FOREGROUND = "Foreground"
 
 @dataclass(frozen=True, slots=True)
 class Preconditions:
-    """Preconditions of a write. An empty string means that there is none."""
+    """The preconditions of a write. An empty field is not checked."""
 
     uid: str = ""
     resource_version: str = ""
@@ -38,7 +38,7 @@ class Preconditions:
 
 @dataclass(frozen=True, slots=True)
 class DeleteOptions:
-    """meta/v1 DeleteOptions; `propagation` is "" where the client leaves it to the resource."""
+    """The meta/v1 DeleteOptions. An empty `propagation` selects the resource's default policy."""
 
     grace_s: int | None = None
     propagation: str = ""

@@ -13,7 +13,7 @@ from cluster.storage.entry import Entry
 
 
 class QuotaDevices:
-    """Reads them from the watch caches, which are given by key prefix."""
+    """Reads pods, ResourceClaims and DeviceClasses from the watch caches for quota accounting."""
 
     def __init__(self, caches: Mapping[str, ResourceCache]) -> None:
         self._pods, self.claims, self._classes = (
@@ -27,9 +27,10 @@ class QuotaDevices:
         return (self._pods, self.claims) if len(self._classes) else (self._pods,)
 
     def beside(self, namespace: str) -> Beside | None:
-        """Return None if no claim can count for an extended resource.
+        """Return the related objects needed to compute a namespace's extended resource usage.
 
-        The result holds a snapshot of the caches, so a worker thread may use it.
+        Returns None if no DeviceClass exists, because then no claim counts as an extended resource.
+        The result is a snapshot of the caches, so a worker thread may use it.
         """
         if not len(self._classes):
             return None

@@ -1,8 +1,8 @@
 """Enforces ResourceQuotas by updating the usage in the same transaction as the object.
 
 Every stored object is therefore counted, a deletion frees its usage immediately, and two writers
-cannot both take what is left, even on different servers. Usage is kept in the quota's status. It is
-recounted from the watch cache if it is missing or appears exhausted.
+cannot both use the same remaining quota, even on different servers. Usage is kept in the quota's
+status. It is recounted from the watch cache if it is missing or the quota appears exhausted.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ COUNTED_ON_UPDATE = frozenset({"pods", "services", "persistentvolumeclaims"})
 
 @dataclass
 class Charge:
-    """More compares and operations for a write's transaction."""
+    """Additional comparisons and operations for a write's transaction."""
 
     compares: list[Compare] = field(default_factory=list)
     ops: list[Op] = field(default_factory=list)
@@ -45,10 +45,10 @@ _FREE = contextlib.nullcontext(NOTHING)
 
 
 class Quotas:
-    """Charges writes to quotas. Writes in a namespace without a quota in `cache` cost nothing.
+    """Charges writes to ResourceQuotas. Namespaces without a cached quota incur no overhead.
 
-    `enabled` turns counting on. `limited` lists what needs a covering quota. Without `devices`,
-    claims use no extended resources.
+    `enabled` turns on usage accounting. `limited` lists the resources that may be used only if a
+    quota covers them. If `devices` is None, ResourceClaims do not count as extended resources.
     """
 
     def __init__(
@@ -68,9 +68,10 @@ class Quotas:
     def charge(
         self, resource: Resource, new: Object | None, old: Object | None, cache: ResourceCache
     ) -> contextlib.AbstractAsyncContextManager[Charge]:
-        """Charge a write. `new` is None for a deletion, and `old` is None for a creation.
+        """Return the transaction operations that charge a write to the namespace's quotas.
 
-        `cache` holds the objects of the resource. Raises 403 if a quota would be exceeded.
+        `new` is None for a deletion, and `old` is None for a creation. `cache` holds the objects of
+        the resource. Raises 403 if a quota would be exceeded.
         """
         if not self._limited and (not self._enabled or not len(self._cache)):
             return _FREE
@@ -125,10 +126,11 @@ class Quotas:
         return charge
 
     def _with_devices(self, write: _Write) -> _Write:
-        """Add the state that a claim's extended resources depend on.
+        """Attach the related objects needed to compute a ResourceClaim's extended resource
+        usage.
 
-        It is omitted when a pod's claim is deleted, because the pod may already be gone. The quota
-        controller then releases that usage.
+        They are omitted when a pod's claim is deleted, because the pod may no longer exist. The
+        quota controller then releases that usage.
         """
         if self._devices is None or write.resource.group_resource != quota.CLAIMS:
             return write
@@ -137,7 +139,7 @@ class Quotas:
         return replace(write, beside=self._devices.beside(write.namespace))
 
     async def _recounted(self, found: Object, names: Amounts, cache: ResourceCache) -> Amounts:
-        """The usage of these names, from all objects that the quota counts."""
+        """Recompute a quota's usage of the named resources from all objects that it covers."""
         namespace = found["metadata"]["namespace"]
         counted, beside = {cache.resource: cache}, None
         if self._devices is not None and any(map(quota.is_shared, names)):
@@ -159,7 +161,7 @@ class Quotas:
     async def _count(
         self, write: _Write, stored: bytes, revision: int, cache: ResourceCache
     ) -> bytes | None:
-        """Return the stored form of the quota with its new usage; None if the usage stays."""
+        """Return the encoded quota with its updated usage, or None if the usage is unchanged."""
         found, hard, used = await offload.compute(_decoded, stored)
         if write.beside is None:
             delta = await offload.compute(_limited_delta, write, found, hard)
@@ -176,7 +178,7 @@ class Quotas:
 
 
 def _decoded(stored: bytes) -> tuple[Object, Amounts, Amounts]:
-    """Return a quota, its limits and its usage."""
+    """Decode a quota and return it with its parsed limits and usage."""
     found = encoding.decode(stored)
     hard = _parsed((found.get("spec") or {}).get("hard"))
     return found, hard, _parsed(found.setdefault("status", {}).get("used"))
@@ -227,13 +229,13 @@ class _Write:
         return str(self.obj["metadata"].get("namespace", ""))
 
     def counts(self) -> bool:
-        """Whether the usage of any quota may change."""
+        """Return whether this write can change the usage of any quota."""
         if self.new and self.old and quota.changes_scopes(self.resource, self.new, self.old):
             return True
         return any(_difference(self._usage(self.new), self._usage(self.old)).values())
 
     def delta(self, found: Object) -> Amounts:
-        """What the write adds to the usage of one quota, or takes away."""
+        """Return the change that this write makes to a quota's usage."""
         new, old = (
             obj if obj and quota.counts(found, self.resource, obj) else None
             for obj in (self.new, self.old)

@@ -1,7 +1,7 @@
-"""Reading and writing the objects of one resource, with optimistic concurrency.
+"""Reads and writes the objects of one resource, with optimistic concurrency control.
 
-Every write is one transaction that compares the revision it was decided on. Whatever a caller
-passes as `change` may run several times, each time on the newest version.
+Every write is one transaction, which commits only if the object's revision is unchanged. After a
+conflict, the caller's `change` callback runs again on the latest version of the object.
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ WRITE_ATTEMPTS = 64
 NAME_ATTEMPTS = 8
 
 Change = Callable[[Object], Awaitable[Object]]
-"""Returns the wanted object, given the current one, which it may change."""
+"""Takes the current object, which it may modify, and returns the desired object."""
 Validator = Callable[[Object, Object | None], Awaitable[None]]
 """Validating admission of (new, old) as they would be stored. Raises ApiError."""
 
 
 ExtraOperations = Callable[[], Awaitable[Charge]]
-"""Gives more operations for the transaction of a write. Called for each attempt."""
+"""Returns additional operations for a write's transaction. Called for each attempt."""
 
 
 async def _nothing() -> Charge:
@@ -61,11 +61,11 @@ async def _nothing() -> Charge:
 
 
 async def _anything(new: Object, old: Object | None) -> None:
-    """For writes without validating admission."""
+    """Accept every write. This is the default for writes without validating admission."""
 
 
 class Stored(NamedTuple):
-    """A version of an object: what the store holds, and the same as clients see it."""
+    """One revision of an object as it is stored."""
 
     revision: int
     stored: bytes
@@ -83,7 +83,8 @@ class Stored(NamedTuple):
 class Written(NamedTuple):
     """The outcome of a write. If `removed` is set, `data` is the deleted object's last state.
 
-    `revision` is that of the transaction, or of the existing object if it is `unchanged`.
+    `revision` is the transaction's revision, or the existing object's revision if `unchanged` is
+    set.
     """
 
     data: bytes
@@ -110,7 +111,7 @@ def _encoded_update(new: Object, old: Object, previous_bytes: int) -> bytes:
 
 @dataclass(frozen=True)
 class Environment:
-    """What all registries of a server share."""
+    """The dependencies that all registries of an API server share."""
 
     store: Store
     seams: Seams
@@ -130,7 +131,7 @@ class Environment:
 
 
 class Registry:
-    """One per served resource."""
+    """Creates, reads, updates and deletes the objects of one resource."""
 
     def __init__(
         self,
@@ -140,7 +141,9 @@ class Registry:
         env: Environment,
         form: StoredForm | None = None,
     ) -> None:
-        """`form`: how objects are stored, unless it is that of the cache."""
+        """Create a registry. `form` converts stored objects, and defaults to the cache's
+        converter.
+        """
         self.resource, self.strategy, self.cache = resource, strategy, cache
         self._env, self.form = env, form or cache.form
         self._store, self.is_auxiliary = env.store, env.is_auxiliary
@@ -155,7 +158,7 @@ class Registry:
         return registry
 
     def now_s(self) -> float:
-        """The time that goes into objects."""
+        """Return the wall-clock time, for timestamps in objects."""
         return self._env.seams.clock.wall()
 
     def key(self, namespace: str, name: str) -> str:
@@ -187,7 +190,7 @@ class Registry:
         return entry
 
     async def is_current(self, entry: Entry) -> bool:
-        """Return whether the store has this version, under the current encryption key."""
+        """Return whether the entry is the latest revision and uses the current encryption key."""
         kvs = (await self._store.range(entry.key.encode())).kvs
         return any(kv.mod_revision == entry.revision and type(kv.value) is not Stale for kv in kvs)
 
@@ -203,14 +206,18 @@ class Registry:
         return Stored(kv.mod_revision, kv.value)
 
     def _cached(self, namespace: str, name: str) -> Stored | None:
-        """A guess at the current version, which the write's transaction will check."""
+        """Return the cached object, if any. It may be stale, which the write's transaction
+        detects.
+        """
         entry = self.cache.get(self.key(namespace, name))
         if entry is None:
             return None
         return Stored(entry.revision, encoding.unsplice(entry.data), is_cached=True)
 
     async def _load(self, current: Stored) -> Object:
-        """The object as this resource's version shows it; the caller may change it."""
+        """Decode a stored object in this resource's API version. The caller may modify the
+        result.
+        """
         await offload.account(current.stored)
         if not current.is_cached:
             (data,) = await self.form.load([current.stored])
@@ -222,7 +229,10 @@ class Registry:
     async def create(
         self, obj: Object, *, dry_run: bool = False, validate: Validator = _anything
     ) -> Written:
-        """Store a new object; `obj` belongs to the registry from now on. 409 if it exists."""
+        """Store a new object. Raises 409 if it already exists.
+
+        The registry takes ownership of `obj` and may modify it.
+        """
         seams = self._env.seams
         fill_system_metadata(obj, new_uid(seams), seams.clock.wall())
         prefix = "" if obj["metadata"].get("name") else obj["metadata"].get("generateName", "")
@@ -304,7 +314,7 @@ class Registry:
         reads: Sequence[Op],
         dry_run: bool,
     ) -> tuple[int, bool, Sequence[Result]]:
-        """The write, or for a dry run only its compares."""
+        """Run a write's transaction. A dry run evaluates only the comparisons."""
         try:
             result = await self._store.txn(compares, [] if dry_run else ops, reads)
         except LeaseNotFound:
@@ -319,14 +329,18 @@ class Registry:
         wanted: Mapping[str, str],
         responses: Sequence[Result],
     ) -> None:
-        """Raise if a value is taken that the client itself chose."""
+        """Raise a validation error if a value that the client requested is already allocated."""
         for (claim, path), response in zip(wanted.items(), responses, strict=True):
             assert isinstance(response, RangeResult)
             if response.kvs and claim in asked:
                 self._refuse_invalid(name, [claiming.taken_cause(claim, path)])
 
     async def _assign(self, new: Object, old: Object | None, attempt: int) -> None:
-        """Fill in claimed values; after the first collisions only values that are free now."""
+        """Assign allocated values, such as cluster IPs and node ports, to an object.
+
+        The first attempts pick random values. Later attempts pick from the values that are
+        currently free.
+        """
         if not self.strategy.assigns:
             return
         allocator = self._env.allocator
@@ -346,7 +360,7 @@ class Registry:
         self.strategy.assign(new, old, lambda *_: free.pop(0), families)
 
     def _claimed_by(self, holder: bytes) -> Callable[[str], bytes]:
-        """What stands in the store as a claim of this holder."""
+        """Return a function that builds the stored value of a claim owned by `holder`."""
         seams = self._env.seams
         now_s = seams.clock.wall()
         return lambda claim: claiming.content(claim, holder.decode(), new_uid(seams), now_s)
@@ -381,9 +395,9 @@ class Registry:
     ) -> Written:
         """Update an object. Raises 404 if it is missing, and 409 on a version conflict.
 
-        `leaves_old` promises that `change` does not modify its argument, which saves a copy. The
-        first attempt uses the cached version, because conflicts are rare. If it fails, the update
-        is retried with the version in the store.
+        Set `leaves_old` if `change` does not modify its argument, to avoid a copy. The first
+        attempt uses the cached object, because conflicts are rare. If that attempt fails, the
+        update is retried with the object from the store.
         """
         change = change if leaves_old else partial(_of_copy, change)
         current = self._cached(namespace, name)
@@ -405,7 +419,10 @@ class Registry:
     async def bind(
         self, namespace: str, name: str, change: Change, node: str, writer: Writer, dry_run: bool
     ) -> Written:
-        """As `update`; 409 if others put pods on the node that the scheduler has not seen."""
+        """Update a pod to bind it to a node.
+
+        Raises 409 if another scheduler has bound pods to the node that this scheduler has not seen.
+        """
 
         conflicts, charges = self._env.conflicts, list[Charge]()
 
@@ -423,7 +440,10 @@ class Registry:
     async def _changed(
         self, current: Stored, change: Change, subresource: str, attempt: int, validate: Validator
     ) -> tuple[Object, Object, bool]:
-        """(new, old, whether the new one must be removed) after strategy and validation."""
+        """Apply `change` to the current object, then run the update strategy and validation.
+
+        Returns the new object, the old object, and whether the update completes a deletion.
+        """
         old = await self._load(current)
         new = await change(old)
         await offload.compute(self._prepare_update, new, old, subresource, self.now_s())
@@ -518,8 +538,8 @@ class Registry:
     async def delete(self, namespace: str, name: str, options: DeleteOptions) -> Written:
         """Begin or finish the deletion of an object.
 
-        Like an update, it first tries the cached version. A result of "nothing to do" is confirmed
-        with the store.
+        The first attempt uses the cached object. If that attempt would change nothing, the result
+        is confirmed against the store.
         """
         current = self._cached(namespace, name)
         for _ in range(WRITE_ATTEMPTS):

@@ -1,4 +1,4 @@
-"""Which objects a list or watch is about: namespace, name, labels, fields (pure)."""
+"""Selects the objects of a list or watch by namespace, name, labels and fields."""
 
 from __future__ import annotations
 
@@ -52,9 +52,10 @@ def _merged(requirements: Iterable[Requirement]) -> dict[str, _Constraint]:
 
 @dataclass(frozen=True)
 class Selection:
-    """`prefix` bounds the keys; a selector that is None matches everything.
+    """A filter on objects by key prefix, label selector and field selector.
 
-    Requirements are merged by key, so the cost of a match is bounded by the size of the object.
+    A selector that is None matches everything. Requirements are merged by key, so the cost of a
+    match is bounded by the size of the object.
     """
 
     prefix: str
@@ -77,7 +78,7 @@ class Selection:
 
     @property
     def is_costly(self) -> bool:
-        """Whether one match can take too many steps for the event loop."""
+        """Whether the selector is too expensive to evaluate on the event loop."""
         return len(self._by_label) > INLINE_LABELS_MAX
 
     def matches(self, entry: Entry) -> bool:
@@ -100,7 +101,10 @@ class Selection:
         return [(type_, change) for type_, change in found if type_ is not None]
 
     def classify(self, change: Change) -> EventType | None:
-        """What the change is for this selection: leaving it is a deletion, entering a creation."""
+        """Return the watch event type for a change, or None if the selection is not affected.
+
+        An object that starts to match is ADDED, and an object that stops matching is DELETED.
+        """
         if not change.key.startswith(self.prefix):
             return None
         after = change.entry is not None and self.matches(change.entry)

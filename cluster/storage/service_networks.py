@@ -1,7 +1,8 @@
-"""Selects the networks for Service addresses: the ServiceCIDRs that are ready (pure).
+"""Selects the networks from which Service IPs are allocated: the ServiceCIDRs that are ready.
 
-The server's own networks, one per IP family, always exist as the ServiceCIDR `kubernetes`. Others
-can be added and removed. No addresses are allocated from one that is being deleted.
+The server's own networks, one per IP family, always exist as the ServiceCIDR `kubernetes`. Users
+can add and remove other ServiceCIDRs. No addresses are allocated from a ServiceCIDR that is being
+deleted.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def networks(own: Network, objects: Iterable[Object]) -> Sequence[Network]:
-    """Return the usable networks in the IP family of `own`, which is one of the server's."""
+    """Return the usable Service networks in the same IP family as the server's network `own`."""
     found = {own}
     for obj in objects:
         mine = [_parsed(text) for text in obj["spec"].get("cidrs") or ()]

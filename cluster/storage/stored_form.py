@@ -10,10 +10,15 @@ from collections.abc import Sequence
 
 
 class StoredForm:
-    """From and to stored bytes (`encoding.encode`): without a resourceVersion."""
+    """Converts encoded objects between the storage version and a served API version.
+
+    The bytes have the format of `encoding.encode`, without a resourceVersion.
+    """
 
     def load_now(self, stored: bytes) -> bytes | None:
-        """The object in this version; None if that needs a webhook or a worker thread."""
+        """Convert a stored object synchronously. Returns None if that needs a webhook or a
+        thread.
+        """
         return stored
 
     async def load(self, stored: Sequence[bytes]) -> list[bytes]:

@@ -1,8 +1,8 @@
-"""Feeds the cache of one version of a resource with objects stored in another version.
+"""Updates the cache of one API version of a resource from objects stored in another version.
 
-Most objects need no call: those stored in this version, and all where the definition converts
-by changing the apiVersion only. The rest wait, in order, for the conversion webhook; readers of
-this version then wait with them, and are told why when it fails.
+An object is converted immediately if it is already in the cache's version, or if the CRD's
+conversion only changes apiVersion. Other objects are queued in order for the conversion webhook.
+Readers of this version wait for the queue, and receive the webhook's error if the conversion fails.
 """
 
 from __future__ import annotations
@@ -31,7 +31,11 @@ ReadAll = Callable[[], Awaitable[tuple[list[Stored], int]]]
 
 
 class VersionFeed:
-    """A `feed.Follower` for the feed, and a `feed.Progress` for readers of the version."""
+    """Converts changes from the store to one API version and applies them to its cache.
+
+    It implements `feed.Follower` to receive the changes, and `feed.Progress` so that readers can
+    wait for them.
+    """
 
     def __init__(
         self, feed: Progress, cache: ResourceCache, form: StoredForm, seams: Seams, read: ReadAll
@@ -153,7 +157,11 @@ class VersionFeed:
         await self._caught_up(self._feed.revision)
 
     async def fresh_below(self, prefix: str) -> int:
-        """Do not wait for the conversion or defaulting of objects that the reader cannot see."""
+        """Wait until the cached keys with this prefix are up to date, and return their revision.
+
+        If no object with this prefix awaits conversion or defaulting, other objects are not waited
+        for.
+        """
         await self._feed.fresh()
         if not self._anew and not any(key.startswith(prefix) for key, _, _ in self._waiting):
             return self._feed.revision

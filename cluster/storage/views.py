@@ -1,4 +1,6 @@
-"""Built-in resources that show objects of another version than the store holds."""
+"""Converts built-in resources that are served in a different API version than they are stored
+in.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from cluster.storage.stored_form import AS_SERVED, StoredForm
 
 
 class View(StoredForm):
-    """`shown` and `stored` are apiVersions."""
+    """Converts objects between the served API version `shown` and the storage version `stored`."""
 
     def __init__(self, shown: str, stored: str) -> None:
         self._shown, self._stored = shown, stored
@@ -28,7 +30,7 @@ class View(StoredForm):
 
 
 class DeferredView(View):
-    """Leaves large objects to a worker thread, so its cache must be fed by a `VersionFeed`."""
+    """A view that converts large objects in a worker thread. Its cache needs a `VersionFeed`."""
 
     def load_now(self, stored: bytes) -> bytes | None:
         return None if offload.is_large(stored) else super().load_now(stored)
@@ -53,7 +55,7 @@ def deferred(resources: Collection[Resource]) -> dict[Resource, DeferredView]:
 
 
 def of(resource: Resource) -> StoredForm:
-    """How the objects of a built-in resource are kept."""
+    """Return the converter between a built-in resource's served version and its storage version."""
     stored = keys.stored_as(resource).api_version
     shown = resource.api_version
     return AS_SERVED if shown == stored else View(shown, stored)

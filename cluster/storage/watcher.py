@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 
 def pieces(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
-    """Split items into lists that end with the item that reaches `PIECE_BYTES`."""
+    """Split items into consecutive lists, starting a new list when one reaches `PIECE_BYTES`."""
     piece, total = list[T](), 0
     for item in items:
         piece.append(item)
@@ -35,12 +35,14 @@ def pieces(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[
 
 
 class Batch:
-    """The selected changes of a piece of the window, in order. Shared and immutable."""
+    """An immutable, ordered batch of changes that match a selection. Watchers share batches."""
 
     __slots__ = ("_joined", "revision", "selected")
 
     def __init__(self, selected: Sequence[tuple[EventType, Change]], revision: int) -> None:
-        """`revision`: that of the last change that was looked at."""
+        """Create a batch. `revision` belongs to the last change examined, even if it did not
+        match.
+        """
         self.selected, self.revision = selected, revision
         self._joined: dict[Hashable, bytes] = {}
 
@@ -49,7 +51,10 @@ class Batch:
         return sum(change.size_bytes for _, change in self.selected)
 
     def joined(self, form: Hashable, make: Make) -> bytes:
-        """All events framed in a form, as one piece of bytes; made on first use."""
+        """Return the batch's watch events, encoded in the format `form` and concatenated.
+
+        The result is built on first use and then cached.
+        """
         found = self._joined.get(form)
         if found is None:
             frames = [change.frame(form, type_, make) for type_, change in self.selected]
@@ -73,9 +78,11 @@ class ChangeWindow(Protocol):
 
 
 class Watcher:
-    """`deliver` is called with what is selected, in order; `ended` once, at most.
+    """One watch on a cache.
 
-    Nothing is delivered while `ready()` is false; call `resume` when it is true again.
+    It calls `deliver` with the matching changes in order, and calls `ended` at most once, when the
+    watch fails. Nothing is delivered while `ready()` returns False. Call `resume` when the client
+    is ready again.
     """
 
     def __init__(
@@ -94,11 +101,11 @@ class Watcher:
 
     @property
     def caught_up(self) -> bool:
-        """Whether every change of the cache has been looked at."""
+        """Whether the watcher has processed every change in the cache."""
         return self.sequence >= self._cache.end_sequence
 
     def resume(self) -> None:
-        """Deliver what has happened since the cursor, while the client takes it."""
+        """Deliver the pending changes for as long as the client is ready to receive them."""
         if self.sequence < self._cache.first_sequence:
             self.end(status.gone(f"too old resource version: {self.revision}"))
             return
@@ -116,12 +123,12 @@ class Watcher:
             self._deliver(batch)
 
     def end(self, error: status.ApiError) -> None:
-        """Stop, and send the reason to the client."""
+        """Close the watch and send the error to the client."""
         self.close()
         self._ended(error)
 
     def close(self) -> None:
-        """Forget this watch; nothing is called any more."""
+        """Remove the watch from the cache. No more callbacks are made."""
         self._cache.forget(self)
 
 

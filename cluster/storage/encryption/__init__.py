@@ -1,7 +1,7 @@
-"""Encryption at rest, configured by an EncryptionConfiguration, in upstream's format.
+"""Encryption at rest, configured by an EncryptionConfiguration in upstream's format.
 
-This package has the ciphers, the selection of keys, and a store wrapper that hides both from the
-rest of the server.
+This package contains the ciphers, the key selection, and a store wrapper that makes encryption
+transparent to the rest of the server.
 """
 
 from cluster.storage.encryption.config import load

@@ -1,4 +1,7 @@
-"""Reads an EncryptionConfiguration (apiserver.config.k8s.io/v1): which values, which keys."""
+"""Reads an EncryptionConfiguration (apiserver.config.k8s.io/v1).
+
+The file specifies which resources are encrypted, and with which keys.
+"""
 
 from __future__ import annotations
 
@@ -24,15 +27,18 @@ if TYPE_CHECKING:
 
 
 def is_remote(provider: Provider) -> TypeGuard[Kms]:
-    """Whether the provider calls a plugin, and so has to be started."""
+    """Return whether the provider uses a KMS plugin, and therefore must be started."""
     return hasattr(provider, "start")
 
 
 class Rules:
-    """The providers of each key of the store."""
+    """Maps each key in the store to the providers that encrypt and decrypt its value."""
 
     def __init__(self, listed: Sequence[tuple[str, Providers]]) -> None:
-        """`listed`: (resource as "secrets", "deployments.apps" or with wildcards, providers)."""
+        """Create the rules from (resource, providers) pairs.
+
+        A resource is a name such as "secrets" or "deployments.apps", and may contain wildcards.
+        """
         self._listed = listed
         core = [r for r in resources.ALL if not r.group]
         self._core = {keys.prefix(r).split("/")[2] for r in core}
@@ -42,7 +48,7 @@ class Rules:
         """Providers that call a plugin."""
 
     def _distinct(self) -> Iterable[tuple[str, Providers]]:
-        """Resources of one entry share their providers."""
+        """Return each distinct provider list once. The resources of one entry share a list."""
         return {id(providers): (name, providers) for name, providers in self._listed}.values()
 
     async def start(self) -> None:
@@ -57,7 +63,7 @@ class Rules:
         return "; ".join(filter(None, (provider.problem for provider in self.remote)))
 
     def of(self, key: bytes) -> Providers | None:
-        """Return a key's providers, or None if its value is not encrypted."""
+        """Return the providers for a store key, or None if its value is not encrypted."""
         parts = key.split(b"/", 4)
         if len(parts) < 4 or parts[1] != b"registry":
             return None
@@ -71,7 +77,7 @@ class Rules:
     def _search(self, name: str) -> Providers | None:
         group, _, plural = name.rpartition("/")
         if group and group not in self._groups and "." not in group:
-            return None  # the server's own bookkeeping: no resource
+            return None  # The key holds internal server state, not a resource.
         for pattern, providers in self._listed:
             wanted, _, wanted_group = pattern.partition(".")
             suits = wanted in ("*", plural) and wanted_group in ("*", group)
@@ -86,7 +92,7 @@ def load(path: str, seams: Seams) -> Rules:
 
 
 def parse(text: bytes, path: str, seams: Seams) -> Rules:
-    """From the text of a file at `path`. Raises ValueError."""
+    """Parse the contents of the configuration file at `path`. Raises ValueError if invalid."""
     document = config_files.of_kind(text, path, KIND, [API_VERSION], FIELDS)
     listed: list[tuple[str, Providers]] = []
     for entry in document.get("resources") or ():
@@ -115,7 +121,7 @@ def _providers(entry: Mapping[str, Any], seams: Seams) -> list[Provider]:
 
 
 def document(kind: str, name: str, secret: bytes, plurals: Sequence[str]) -> str:
-    """Return a configuration with one key that can still read unencrypted values."""
+    """Return an EncryptionConfiguration with one key. Unencrypted values remain readable."""
     key = {"name": name, "secret": base64.b64encode(secret).decode()}
     providers: list[Any] = [{kind: {"keys": [key]}}, {"identity": {}}]
     entry = {"resources": list(plurals), "providers": providers}

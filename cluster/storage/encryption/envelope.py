@@ -1,8 +1,9 @@
-"""Envelope encryption in the format of upstream's KMS v2 (pure).
+"""Envelope encryption in the format of upstream's KMS v2.
 
 The stored value is `k8s:enc:kms:v2:NAME:` followed by an EncryptedObject, which contains a seed
 that the plugin has encrypted. HKDF-SHA256 (RFC 5869, expand only) derives a key for each value from
-the seed, with 32 random bytes as info. The data is the info, the nonce and the AES-GCM ciphertext.
+the seed, with 32 random bytes as the info parameter. The encrypted data consists of the info, the
+nonce and the AES-GCM ciphertext.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def source_of(sealed: bytes) -> tuple[Source, bytes]:
 
 
 def seal(seed: Seed, key: bytes, plain: bytes, random: RandomBytes) -> bytes:
-    """An EncryptedObject, bound to its key in the store."""
+    """Encrypt a value into an EncryptedObject, with its store key as authenticated data."""
     info, nonce = random(INFO_BYTES), random(NONCE_BYTES)
     data = AESGCM(_derived(seed.secret, info)).encrypt(nonce, plain, key)
     sealed = EncryptedObject(
@@ -77,7 +78,7 @@ def open_(seed: Seed, key: bytes, data: bytes) -> bytes:
     try:
         return AESGCM(secret).decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], key)
     except (InvalidTag, ValueError) as error:
-        raise Undecryptable("the value is not what the key has written here") from error
+        raise Undecryptable("wrong encryption key or corrupt value") from error
 
 
 def _derived(secret: bytes, info: bytes) -> bytes:

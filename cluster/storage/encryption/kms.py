@@ -1,8 +1,8 @@
 """The `kms` provider (v2), whose seeds are encrypted by a plugin on a Unix socket.
 
-One seed is used for writing until the plugin reports another key ID. Decrypted seeds are cached, so
-the plugin is called once per seed and for a status check every minute, never per value. If it does
-not respond for WRITABLE_S, writes stop, because its key may have been revoked.
+One seed is used for writing until the plugin reports a new key ID. Decrypted seeds are cached, so
+the plugin is called only once per seed, and once a minute for a status check. If the plugin does
+not respond for WRITABLE_S seconds, writes fail, because its key may have been revoked.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class KmsError(Exception):
 
 
 class Plugin:
-    """The calls of a plugin. Every failure is a KmsError."""
+    """A gRPC client for a KMS plugin. All failures raise KmsError."""
 
     def __init__(self, endpoint: str, timeout_s: float) -> None:
         self._timeout_s = timeout_s
@@ -54,7 +54,7 @@ class Plugin:
         if answer.version not in ("v2", "v2beta1"):
             raise KmsError(f"the plugin uses API version {answer.version!r}, not v2")
         if answer.healthz != "ok":
-            raise KmsError(f"the plugin is not well: {answer.healthz}")
+            raise KmsError(f"the plugin is unhealthy: {answer.healthz}")
         return _checked_id(answer.key_id)
 
     async def encrypt(self, plain: bytes) -> Source:
@@ -193,7 +193,7 @@ def make(described: Mapping[str, Any], seams: Seams) -> Kms:
     """Build a provider from a `kms` section. Raises ValueError if it is invalid."""
     name, endpoint = str(described.get("name") or ""), str(described.get("endpoint") or "")
     if not name or ":" in name:
-        raise ValueError(f"invalid KMS provider name {name!r}: it is required and has no colon")
+        raise ValueError(f"invalid KMS provider name {name!r}: it is empty or contains a colon")
     if described.get("apiVersion", "v1") != "v2":
         raise ValueError(f"KMS provider {name!r}: only apiVersion v2 is supported")
     if not endpoint.startswith("unix://"):
@@ -207,4 +207,4 @@ def _seconds(text: str) -> float:
         number = text.removesuffix(unit)
         if number != text and number.replace(".", "", 1).isdigit():
             return float(number) * factor
-    raise ValueError(f"timeout {text!r} is no duration")
+    raise ValueError(f"timeout {text!r} is not a valid duration")

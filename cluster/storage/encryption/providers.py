@@ -1,7 +1,8 @@
-"""Ciphers with upstream's names and format: `k8s:enc:NAME:v1:KEY:` and the ciphertext.
+"""Encryption providers with upstream's names and storage format.
 
-A store can therefore be moved between kube-apiserver and this server along with its keys. With
-aesgcm, each value is also bound to its key in the store.
+A stored value is `k8s:enc:NAME:v1:KEY:` followed by the ciphertext, so a store and its keys can be
+moved between kube-apiserver and this server. With aesgcm, each value is also bound to its key in
+the store.
 """
 
 from __future__ import annotations
@@ -29,7 +30,11 @@ class Undecryptable(Exception):
 
 
 class Provider(Protocol):
-    """`prefix` starts every value that it has written; b"" writes plain ones."""
+    """Encrypts and decrypts stored values.
+
+    Every value that a provider writes starts with its `prefix`, which is empty for unencrypted
+    values.
+    """
 
     @property
     def prefix(self) -> bytes: ...
@@ -40,7 +45,7 @@ class Provider(Protocol):
 
 
 class Identity:
-    """No encryption at all."""
+    """A provider that stores values unencrypted."""
 
     prefix = b""
 
@@ -53,9 +58,10 @@ class Identity:
 
 @dataclass(frozen=True)
 class AesGcm:
-    """Authenticated; a fresh random nonce for each value.
+    """Authenticated encryption with AES-GCM and a random nonce for each value.
 
-    With random nonces a key should be changed before 2^32 values (NIST SP 800-38D, 8.3).
+    With random nonces, a key should be rotated before it has encrypted 2^32 values (NIST SP
+    800-38D, 8.3).
     """
 
     prefix: bytes
@@ -71,12 +77,12 @@ class AesGcm:
         try:
             return self.cipher.decrypt(body[:NONCE_BYTES], body[NONCE_BYTES:], key)
         except (InvalidTag, ValueError) as error:
-            raise Undecryptable("the value is not what the key has written here") from error
+            raise Undecryptable("wrong encryption key or corrupt value") from error
 
 
 @dataclass(frozen=True)
 class AesCbc:
-    """As upstream: not authenticated, kept for stores that were written so."""
+    """Unauthenticated encryption with AES-CBC, for compatibility with existing stores."""
 
     prefix: bytes
     secret: bytes
@@ -98,12 +104,12 @@ class AesCbc:
             padded = decryptor.update(rest) + decryptor.finalize()
             return unpadder.update(padded) + unpadder.finalize()
         except ValueError as error:
-            raise Undecryptable("the value is not what the key has written here") from error
+            raise Undecryptable("wrong encryption key or corrupt value") from error
 
 
 @dataclass(frozen=True)
 class SecretBox:
-    """NaCl's XSalsa20 and Poly1305. Its nonces are long enough to be chosen at random."""
+    """Encryption with NaCl's XSalsa20 and Poly1305. The nonces are long enough to be random."""
 
     prefix: bytes
     box: nacl.secret.SecretBox
@@ -116,11 +122,11 @@ class SecretBox:
         try:
             return bytes(self.box.decrypt(sealed[len(self.prefix) :]))
         except (CryptoError, ValueError) as error:
-            raise Undecryptable("the value is not what the key has written here") from error
+            raise Undecryptable("wrong encryption key or corrupt value") from error
 
 
 def make(kind: str, name: str, secret: bytes, random: RandomBytes) -> Provider:
-    """Raises ValueError for an unknown kind or a key of a wrong size."""
+    """Create a provider. Raises ValueError if the kind is unknown or the key has the wrong size."""
     if kind not in KINDS:
         raise ValueError(f"encryption provider {kind!r} is not supported: {', '.join(KINDS)}")
     if kind == "secretbox" and len(secret) != nacl.secret.SecretBox.KEY_SIZE:

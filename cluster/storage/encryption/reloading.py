@@ -1,7 +1,7 @@
 """Reloads an EncryptionConfiguration when its file changes. An invalid file is ignored.
 
-To rotate keys: add the new key second on every server, then move it first on every server, rewrite
-every object, and remove the old key.
+To rotate keys, first add the new key in second position on every server. Then move it to the first
+position on every server, rewrite all objects, and remove the old key.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ GRACE_S = 10.0
 def following(
     store: EncryptedStore, path: str, seams: Seams, interval_s: float, *others: EncryptedStore
 ) -> FollowedFile:
-    """Return the watcher that applies the file's changes to stores that share their rules."""
+    """Return a file watcher that reloads the encryption rules of the given stores."""
 
     async def use(text: bytes) -> None:
         rules = config.parse(text, path, seams)

@@ -1,4 +1,4 @@
-"""A store whose values are encrypted on the way in and decrypted on the way out."""
+"""A store wrapper that encrypts values on write and decrypts them on read."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class EncryptedStore:
     """
 
     def __init__(self, store: Store, rules: Rules) -> None:
-        """`rules` must already be started. They can be replaced at any time."""
+        """Wrap a store. `rules` must already be started, and can be replaced at any time."""
         self._store, self.rules = store, rules
         self._told: set[bytes] = set()
 
@@ -141,5 +141,5 @@ class EncryptedStore:
             return kv._replace(value=Stale(value) if stale else value)
         if kv.key not in self._told:
             self._told.add(kv.key)
-            log.error("no key opens %s: it is left out", kv.key.decode("utf-8", "replace"))
+            log.error("cannot decrypt %s; skipping it", kv.key.decode("utf-8", "replace"))
         return None

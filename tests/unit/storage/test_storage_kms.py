@@ -178,7 +178,7 @@ def test_nothing_is_written_long_after_the_plugin_has_gone_and_reading_goes_on(
         (provider,) = server.rules.remote
         plugin.say("healthz", "no")
         await provider._probe()
-        assert server.rules.problem == "the plugin is not well: no"
+        assert server.rules.problem == "the plugin is unhealthy: no"
         await server.put(SECRET, PLAIN)  # for a while
         rig.clock.passed_s = 181.0
         with pytest.raises(Unavailable, match="the KMS plugin does not respond"):
