@@ -1,6 +1,6 @@
-"""The etcd role: a replicated, revisioned key-value store with watches and leases.
+"""A replicated, revisioned key-value store with watches and leases, which replaces etcd.
 
-`raft` has the consensus and is the only user of PySyncObj, and `mvcc` has the pure multi-version
-state. The package also has the member that serves clients, and the client. It knows nothing about
-Kubernetes, or about how members are placed and supervised.
+`raft` implements consensus and is the only user of PySyncObj. `mvcc` implements the multi-version
+state. The package also contains the server (`member`) and the client. It is independent of
+Kubernetes, and of how members are placed and supervised.
 """

@@ -14,7 +14,7 @@ class Backpressure:
     """Runs the work that produces one connection's responses, in order."""
 
     def __init__(self, takes: Callable[[], bool]) -> None:
-        """`takes` returns whether the client currently keeps up with the output."""
+        """Create an empty queue. `takes` returns whether the client can accept more output."""
         self._takes = takes
         self._owed: deque[Callable[[], None]] = deque()
         self._made_bytes = 0
@@ -29,7 +29,10 @@ class Backpressure:
             work()
 
     def made(self, size_bytes: int) -> None:
-        """Account for a response. Call this for every response."""
+        """Count a response towards the limit per event loop iteration.
+
+        Call this for every response.
+        """
         self._made_bytes += size_bytes
 
     def go_on(self) -> None:

@@ -35,7 +35,7 @@ class Batcher:
     def add(self, request: Request, reply: Reply) -> None:
         """Queue a request for the batch of this event loop iteration. Raises Unavailable."""
         if len(self._waiting) >= MAX_WAITING:
-            raise Unavailable("too many writes are waiting")
+            raise Unavailable("too many writes are waiting; retry later")
         self._waiting.append((request, reply))
         if not self._scheduled:
             self._scheduled = True
@@ -77,4 +77,4 @@ class Batcher:
             return NotLeader(self._leader_address())
         if outcome is Outcome.UNKNOWN:
             return UnknownOutcome("leadership changed before the write was acknowledged")
-        return InvalidRequest(f"the store could not execute this: {result!r}")
+        return InvalidRequest(f"the store failed to execute the request: {result!r}")

@@ -32,7 +32,7 @@ from raftstore.wire import Kind
 
 
 class StoreCalls(ABC):
-    """Mixin for classes with `execute`, `command` and `query`."""
+    """A mixin that builds the store's API on the methods `execute`, `command` and `query`."""
 
     @abstractmethod
     async def execute(self, op: Op, *, serializable: bool = False) -> Any:
@@ -40,11 +40,11 @@ class StoreCalls(ABC):
 
     @abstractmethod
     async def command(self, operation: Sequence[Any]) -> Any:
-        """Replicate a change (see `wire.Kind`), exactly once."""
+        """Replicate a write operation (see `wire.Kind`), and apply it exactly once."""
 
     @abstractmethod
     async def query(self, operation: Sequence[Any], *, serializable: bool = False) -> Any:
-        """Read the state: see the values of `wire.Kind` from 20 on."""
+        """Run a read-only operation, which is one whose `wire.Kind` is 20 or higher."""
 
     # ---- keys
 
@@ -112,7 +112,7 @@ class StoreCalls(ABC):
     # ---- users and roles
 
     async def auth_change(self, action: str, *arguments: Any) -> None:
-        """Change users or roles by an action of `mvcc.auth.Auth`. Raises AuthError."""
+        """Change users or roles. `action` names a change in `mvcc.auth.Auth`. Raises AuthError."""
         await self.command([Kind.AUTH, action, *arguments])
 
     async def auth_status(self) -> AuthStatus:

@@ -51,7 +51,10 @@ __all__ = ["Store", "StoreClient"]
 
 
 class _Session:
-    """Numbers the writes of one session. `floor` is the lowest number without a response."""
+    """Assigns sequence numbers to the writes of one session.
+
+    `floor` is the lowest sequence number that has not received a response.
+    """
 
     def __init__(self, client: int) -> None:
         self.client = client
@@ -72,7 +75,10 @@ class _Session:
 
 
 class StoreClient(StoreCalls):
-    """`endpoints` are the members' client addresses. `timeout_s` limits all calls but `watch`."""
+    """A client of the store that sends its requests to the current leader.
+
+    `endpoints` are the members' client addresses. `timeout_s` applies to all calls except `watch`.
+    """
 
     def __init__(
         self,
@@ -137,7 +143,10 @@ class StoreClient(StoreCalls):
         filters: Sequence[EventType] = (),
         fallback: MemberClient | None = None,
     ) -> AsyncGenerator[WatchBatch, None]:
-        """See `Store.watch`. `fallback` serves the watch while no leader can be reached."""
+        """Watch keys as described in `Store.watch`.
+
+        While no leader is reachable, the member `fallback` serves the watch.
+        """
         next_revision = start_revision
         while True:
             connection = await self._watch_connection(fallback)
@@ -175,7 +184,10 @@ class StoreClient(StoreCalls):
     # ---- members
 
     async def status(self) -> list[MemberStatus]:
-        """Return each endpoint's status. One that does not respond is unhealthy and has no name."""
+        """Return the status of each endpoint.
+
+        An endpoint that does not respond is reported as unhealthy, without a name.
+        """
         return list(await asyncio.gather(*map(self._status_of, self._endpoints)))
 
     async def member_list(self, linearizable: bool = True) -> Members:
@@ -204,7 +216,10 @@ class StoreClient(StoreCalls):
         return await self._change_members("remove", member_id, repeated=MemberNotFound)
 
     async def member_promote(self, member_id: int) -> Members:
-        """Make a learner a voter. Raises MemberNotFound, MemberNotLearner or LearnerNotReady."""
+        """Promote a learner to a voter.
+
+        Raises MemberNotFound, MemberNotLearner or LearnerNotReady.
+        """
         return await self._change_members("promote", member_id, repeated=MemberNotLearner)
 
     async def member_update(self, member_id: int, peer_addresses: Sequence[str]) -> Members:
@@ -217,7 +232,11 @@ class StoreClient(StoreCalls):
     async def _change_members(
         self, action: str, *arguments: Any, repeated: type[StoreError] | None = None
     ) -> Members:
-        """Change the membership. On a retry, the error `repeated` means that it has succeeded."""
+        """Request a membership change, retrying if the response is lost.
+
+        If a retry fails with the error type `repeated`, an earlier attempt succeeded and the error
+        is ignored.
+        """
         attempts = 0
 
         def attempt() -> Sequence[Any]:
@@ -233,7 +252,10 @@ class StoreClient(StoreCalls):
             return await self.member_list()
 
     async def move_leader(self, target_id: int) -> None:
-        """Transfer the leadership; writes pause meanwhile. Raises MemberNotFound, Unavailable."""
+        """Transfer leadership to another member. Writes are paused during the transfer.
+
+        Raises MemberNotFound or Unavailable.
+        """
         await self._repeat("move_leader", [target_id])
 
     async def _status_of(self, endpoint: str) -> MemberStatus:
@@ -244,7 +266,7 @@ class StoreClient(StoreCalls):
                 return MemberStatus("", endpoint, "", 0, 0, 0, 0, 0, False)
 
     def member(self, endpoint: str, timeout_s: float = STATUS_TIMEOUT_S) -> MemberClient:
-        """Return a client of one member. The caller must close it."""
+        """Return a client for one specific member. The caller must close the client."""
         return MemberClient(self._seams, endpoint, self._tls, timeout_s)
 
     # ---- one request
@@ -254,10 +276,10 @@ class StoreClient(StoreCalls):
         try:
             return await self._until_answered(method, lambda: arguments)
         except UnknownOutcome as error:
-            raise Unavailable("no answer in time") from error
+            raise Unavailable("timed out waiting for a response") from error
 
     async def command(self, operation: Sequence[Any]) -> Any:
-        """Execute a write exactly once, or raise."""
+        """Execute a write exactly once. Raises Unavailable or UnknownOutcome on timeout."""
         packed = wire.pack(operation)
         async with self._in_flight:
             while True:
@@ -288,7 +310,11 @@ class StoreClient(StoreCalls):
             return self._session
 
     async def _until_answered(self, method: str, arguments: Callable[[], Sequence[Any]]) -> Any:
-        """Retry a request until it gets a response. Raises UnknownOutcome if it was ever sent."""
+        """Retry a request until it gets a response or times out.
+
+        A timeout raises UnknownOutcome if any attempt may have been applied, and Unavailable
+        otherwise.
+        """
         deadline_s = self._seams.clock.now() + self._timeout_s
         maybe_applied = False
         while True:
@@ -302,14 +328,16 @@ class StoreClient(StoreCalls):
             except ConnectionLost as error:
                 maybe_applied = maybe_applied or error.sent
             except TimeoutError:
-                raise UnknownOutcome("no answer in time") from None
+                raise UnknownOutcome("timed out waiting for a response") from None
             except SessionExpired:
                 if maybe_applied:
-                    raise UnknownOutcome("the session expired while it was repeated") from None
+                    raise UnknownOutcome(
+                        "the session expired while the write was retried"
+                    ) from None
                 raise
             except Unavailable:
                 if maybe_applied:
-                    raise UnknownOutcome("no answer in time") from None
+                    raise UnknownOutcome("timed out waiting for a response") from None
                 if self._seams.clock.now() >= deadline_s:
                     raise
             await self._seams.clock.sleep(RETRY_S)
@@ -324,7 +352,7 @@ class StoreClient(StoreCalls):
             connected = self._connector.connected()
             return await bounded(self._seams, connected, deadline_s)
         except TimeoutError:
-            raise Unavailable("no member leads or can be reached") from None
+            raise Unavailable("the store has no leader, or no member is reachable") from None
 
     def _redirect(self, connection: ServerConnection, address: str) -> None:
         if self._connector is not None:

@@ -19,24 +19,30 @@ REVISION_CHECK_S = 300.0
 
 
 class CompactionPolicy(NamedTuple):
-    """`retention` is in seconds or in revisions, depending on the mode."""
+    """The settings for automatic compaction.
+
+    `retention` is in seconds or revisions, depending on the mode.
+    """
 
     mode: Literal["off", "periodic", "revision"] = "off"
     retention: float = 0
 
     @classmethod
     def of(cls, setting: Mapping[str, Any] | None) -> CompactionPolicy:
-        """Read the member setting `{"mode": ..., "retention": ...}`. Raises InvalidRequest."""
+        """Build a policy from the setting `{"mode": ..., "retention": ...}`.
+
+        Raises InvalidRequest.
+        """
         policy = cls(**(setting or {}))
         if policy.mode not in ("off", "periodic", "revision"):
-            raise InvalidRequest(f"unknown mode of compaction {policy.mode!r}")
+            raise InvalidRequest(f"unknown compaction mode {policy.mode!r}")
         if policy.mode != "off" and policy.retention <= 0:
             raise InvalidRequest("compaction needs a retention above 0")
         return policy
 
     @property
     def interval_s(self) -> float:
-        """Return the interval between two checks."""
+        """Return how often to check whether a compaction is due, in seconds."""
         if self.mode == "periodic":
             return min(self.retention / SAMPLES, REVISION_CHECK_S)
         return REVISION_CHECK_S

@@ -1,4 +1,4 @@
-"""The client's connections: one pipelined connection, and the search for the leader."""
+"""The client's pipelined connection to a member, and leader discovery."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class ConnectionLost(Exception):
 
 
 class _Stream:
-    """The bounded queue of one watch. After an overflow the reader starts the watch again."""
+    """The bounded response queue of one watch. After an overflow, the reader restarts the watch."""
 
     def __init__(self) -> None:
         self.answers: deque[tuple[Any, int]] = deque()
@@ -67,9 +67,10 @@ class _Stream:
 
 
 class SlicedResult:
-    """A large result that the member keeps until `close`: see `slices`.
+    """A large read result that the client fetches in slices (see the module `slices`).
 
-    `head` is the result with empty lists at `paths`.
+    The member keeps the result until `close` is called. `head` is the result with the key lists at
+    `paths` left empty.
     """
 
     def __init__(self, connection: ServerConnection, read_id: int, response: Any) -> None:
@@ -78,7 +79,7 @@ class SlicedResult:
         self.paths: dict[Path, int] = {tuple(path): n for n, path in enumerate(response[1])}
 
     async def slices(self, path: Path) -> AsyncIterator[list[Any]]:
-        """Yield the keys of one list, a slice at a time. Raises Unavailable."""
+        """Yield the key list at `path`, one slice at a time. Raises Unavailable."""
         offset, has_more = 0, True
         while has_more:
             arguments = self._read_id, self.paths[path], offset
@@ -130,7 +131,8 @@ class ServerConnection(FrameProtocol):
     ) -> Any:
         """Send a request and return its response. A large read returns a SlicedResult.
 
-        Raises what the member raised, ConnectionLost, or TimeoutError after `deadline_s`.
+        Raises the error that the member returned, ConnectionLost, or TimeoutError after
+        `deadline_s`.
         """
         if self.transport is None or self.transport.is_closing():
             raise ConnectionLost(sent=False)
@@ -152,7 +154,10 @@ class ServerConnection(FrameProtocol):
         return wire.answer(response)
 
     def _arm(self, due_s: float) -> None:
-        """Set the one timer that serves all requests, since most of them finish long before it."""
+        """Schedule the timeout timer for `due_s`.
+
+        All requests share one timer, because most of them finish long before their deadline.
+        """
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
@@ -175,7 +180,10 @@ class ServerConnection(FrameProtocol):
         return self._next_id
 
     async def stream(self, method: str, arguments: Sequence[Any]) -> AsyncGenerator[Any, None]:
-        """Yield the responses to a streaming request. Raises its error, or ConnectionLost."""
+        """Yield the responses to a streaming request.
+
+        Raises the member's error, or ConnectionLost.
+        """
         request_id = self.post(method, arguments)
         stream = self._streams[request_id] = _Stream()
         try:
@@ -264,7 +272,7 @@ class Connector:
         return self.current
 
     def leave(self, connection: ServerConnection, leader_address: str) -> None:
-        """Abandon the connection to a member that is not the leader, and try the hint next."""
+        """Drop the connection to a member that is not the leader, and try `leader_address` next."""
         self._hint = leader_address
         if connection is self.current:
             self.current = None
@@ -287,7 +295,7 @@ class Connector:
             await self._use(connection)
 
     async def _try_next(self) -> ServerConnection | None:
-        """Ask one more member whether it leads, and wait briefly for all pending attempts."""
+        """Probe one more member for leadership, and wait briefly for all pending probes."""
         endpoint = self._next_endpoint()
         if endpoint not in self._asked:
             self._asked[endpoint] = self._tasks.run("leader search", self._ask(endpoint), endpoint)
@@ -304,7 +312,10 @@ class Connector:
         return found[0]
 
     def _next_endpoint(self) -> str:
-        """Return the hinted or the next endpoint, preferring one without a pending attempt."""
+        """Return the next endpoint to probe for leadership.
+
+        The leader hint comes first, and endpoints without a pending probe are preferred.
+        """
         endpoint, self._hint = self._hint, ""
         candidates = [*self._endpoints, *self._learned]
         for _ in candidates:
@@ -357,7 +368,7 @@ class Connector:
         return connection.lost.is_set()
 
     async def _leads(self, connection: ServerConnection) -> bool:
-        """Ping a member, and return whether it leads. A late response aborts the connection."""
+        """Ping a member, and return whether it is the leader. A timeout aborts the connection."""
         timer = self._seams.clock.call_later(PING_TIMEOUT_S, connection.abort)
         try:
             members = await connection.request("ping", [])
@@ -373,7 +384,7 @@ class Connector:
 
 
 async def bounded(seams: Seams, work: Awaitable[T], deadline_s: float | None) -> T:
-    """Await `work` with a deadline on the clock seam. Raises TimeoutError."""
+    """Await `work`, and raise TimeoutError if the injected clock reaches `deadline_s` first."""
     if deadline_s is None:
         return await work
     async with asyncio.timeout(None) as scope:

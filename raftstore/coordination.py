@@ -24,14 +24,20 @@ class NoLeader(StoreError):
 
 
 class LeaderResult(NamedTuple):
-    """`kv` is the leader's key with its proclaimed value, or None if there is no leader."""
+    """The leader of an election.
+
+    `kv` is the leader's key and value, or None if there is no leader.
+    """
 
     revision: int
     kv: KeyValue | None
 
 
 class Claim(NamedTuple):
-    """A contender's key. Compare its create `revision` to check that the claim is still valid."""
+    """A contender's key in a lock or an election.
+
+    The claim is valid as long as the key's create revision equals `revision`.
+    """
 
     key: bytes
     revision: int
@@ -43,9 +49,9 @@ class Claim(NamedTuple):
 
 
 async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> Claim:
-    """Wait until this lease's claim is the oldest. Raises LeaseNotFound or NotHeld.
+    """Acquire a lock or win an election, by waiting until this lease's key is the oldest.
 
-    Cancelling the call withdraws the claim.
+    Cancelling the call withdraws the claim. Raises LeaseNotFound or NotHeld.
     """
     claim = await _claim(store, name, lease, value)
     try:
@@ -60,7 +66,7 @@ async def acquire(store: Store, name: bytes, lease: int, value: bytes = b"") -> 
 
 
 async def _claim(store: Store, name: bytes, lease: int, value: bytes) -> Claim:
-    """Create this lease's key, or return the claim that it already has."""
+    """Create the contender key for a lease, or return the existing claim if the key exists."""
     key = b"%s/%x" % (name, lease)
     new = Compare(key, "create", "=", 0)
     result = await store.txn([new], [Put(key, value, lease)], [Range(key)])
@@ -117,13 +123,13 @@ async def proclaim(store: Store, claim: Claim, value: bytes) -> int:
     """Change the leader's value. Raises NotHeld."""
     result = await store.txn([claim.stands], [Put(claim.key, value, claim.lease)])
     if not result.succeeded:
-        raise NotHeld("this is not the leader (any more)")
+        raise NotHeld("the caller is not the leader of the election")
     revision: int = result.revision
     return revision
 
 
 async def resign(store: Store, claim: Claim) -> int:
-    """Give up a leadership if it is still held, and return the store's revision."""
+    """Give up leadership if it is still held, and return the store's revision."""
     result = await store.txn([claim.stands], [Delete(claim.key)])
     revision: int = result.revision
     return revision

@@ -1,4 +1,4 @@
-"""A client of one specific member, leader or follower, for its status and its data."""
+"""A client that reads the status and data of one specific member, whether leader or follower."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ MAX_IN_FLIGHT = 1024
 
 
 class MemberClient:
-    """Connects on first use and after a lost connection. `timeout_s` limits every call."""
+    """A client for a single member. `timeout_s` applies to every call.
+
+    The client connects on first use, and reconnects if the connection is lost.
+    """
 
     def __init__(
         self, seams: Seams, endpoint: str, context: ssl.SSLContext | None, timeout_s: float
@@ -54,7 +57,7 @@ class MemberClient:
         return await self._request("read", [wire.pack(operation), serializable])
 
     async def member_list(self) -> Members:
-        """Return the members as this one knows them."""
+        """Return this member's view of the membership."""
         return wire.decode_members(await self._request("member_list", [False]))
 
     async def request_progress(self) -> None:
@@ -82,7 +85,7 @@ class MemberClient:
                 connection = await bounded(self._seams, self.connected(), deadline_s)
                 return await connection.request(method, arguments, deadline_s)
             except (OSError, TimeoutError, ConnectionLost) as error:
-                raise Unavailable(f"no answer from {self.endpoint}") from error
+                raise Unavailable(f"no response from {self.endpoint}") from error
 
     async def connected(self) -> ServerConnection:
         """Return the connection, and open it if necessary. Raises OSError or TimeoutError."""

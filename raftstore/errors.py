@@ -1,4 +1,7 @@
-"""The store's errors. An error's type, never its text, shows whether a write may have happened."""
+"""The store's errors.
+
+To find out whether a failed write may have been applied, check the error's type, not its text.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ class StoreError(Exception):
     """Base of all errors of the store."""
 
     def arguments(self) -> list[Any]:
-        """Return the arguments from which `decode` rebuilds this error on the other side."""
+        """Return the arguments that `decode` needs to rebuild this error at the receiver."""
         return [str(a) for a in self.args]
 
 
@@ -19,7 +22,7 @@ class Unavailable(StoreError):
 
 
 class NoLeader(Unavailable):
-    """The client requires a leader, and the member knows none."""
+    """The client requires a leader, but the member does not know of one."""
 
 
 class UnknownOutcome(StoreError):
@@ -30,7 +33,9 @@ class Compacted(StoreError):
     """The requested revision has been compacted."""
 
     def __init__(self, compact_revision: int) -> None:
-        super().__init__(f"revision has been compacted; oldest kept is {compact_revision}")
+        super().__init__(
+            f"revision has been compacted; the oldest available revision is {compact_revision}"
+        )
         self.compact_revision = compact_revision
 
     def arguments(self) -> list[Any]:
@@ -41,7 +46,7 @@ class FutureRevision(StoreError):
     """The requested revision does not exist yet."""
 
     def __init__(self, revision: int) -> None:
-        super().__init__(f"revision is in the future; current is {revision}")
+        super().__init__(f"revision is in the future; the current revision is {revision}")
         self.revision = revision
 
     def arguments(self) -> list[Any]:
@@ -61,19 +66,19 @@ class EmptyKey(InvalidRequest):
 
 
 class KeyNotFound(InvalidRequest):
-    """A put that keeps the value or the lease requires an existing key."""
+    """A put with `ignore_value` or `ignore_lease` refers to a key that does not exist."""
 
 
 class ValueProvided(InvalidRequest):
-    """A put that keeps the value must not specify a value."""
+    """A put specifies a value although `ignore_value` is set."""
 
 
 class LeaseProvided(InvalidRequest):
-    """A put that keeps the lease must not specify a lease."""
+    """A put specifies a lease although `ignore_lease` is set."""
 
 
 class NegativeRevision(InvalidRequest):
-    """A read names a revision below 0."""
+    """A read specifies a negative revision."""
 
 
 class InvalidSortOption(InvalidRequest):
@@ -81,7 +86,7 @@ class InvalidSortOption(InvalidRequest):
 
 
 class TooManyOperations(InvalidRequest):
-    """A transaction exceeds the limit on its operations."""
+    """A transaction has too many operations."""
 
 
 class DuplicateKey(InvalidRequest):
@@ -137,15 +142,15 @@ class PermissionNotGranted(AuthError):
 
 
 class RoleEmpty(AuthError):
-    """A role needs a name."""
+    """The role name is empty."""
 
 
 class RoleExists(AuthError):
-    """A role of this name already exists."""
+    """A role with this name already exists."""
 
 
 class RoleNotFound(AuthError):
-    """There is no role of this name."""
+    """There is no role with this name."""
 
 
 class RoleNotGranted(AuthError):
@@ -161,15 +166,17 @@ class RootUserMissing(AuthError):
 
 
 class UserEmpty(AuthError):
-    """A user name is missing, in a request that needs authentication or for a new user."""
+    """The user name is empty, either in a request that requires authentication or for a new
+    user.
+    """
 
 
 class UserExists(AuthError):
-    """A user of this name already exists."""
+    """A user with this name already exists."""
 
 
 class UserNotFound(AuthError):
-    """There is no user of this name."""
+    """There is no user with this name."""
 
 
 class MemberNotFound(InvalidRequest):
@@ -197,7 +204,7 @@ class MemberNotLearner(InvalidRequest):
 
 
 class LearnerNotReady(InvalidRequest):
-    """The learner lags too far behind to vote."""
+    """The learner is too far behind the leader to be promoted."""
 
 
 class TooManyLearners(InvalidRequest):
@@ -209,7 +216,7 @@ class UnhealthyCluster(StoreError):
 
 
 class NotEnoughStarted(StoreError):
-    """Too few of the resulting voters have ever started."""
+    """The membership change would leave too few started voters for a quorum."""
 
 
 class SessionExpired(StoreError):
@@ -217,10 +224,13 @@ class SessionExpired(StoreError):
 
 
 class NotLeader(StoreError):
-    """Only the leader can serve this request. `address` is the last known leader's, or empty."""
+    """Only the leader can serve this request.
+
+    `address` is the address of the last known leader, or is empty.
+    """
 
     def __init__(self, address: str = "") -> None:
-        super().__init__(f"not the leader; it may be at {address or 'an unknown address'}")
+        super().__init__(f"not the leader; the leader may be at {address or 'an unknown address'}")
         self.address = address
 
     def arguments(self) -> list[Any]:
@@ -242,6 +252,6 @@ def encode(error: StoreError) -> list[Any]:
 
 
 def decode(wire: list[Any]) -> StoreError:
-    """Invert `encode`. An error name from a newer release becomes a plain StoreError."""
+    """Rebuild an error from the result of `encode`. An unknown error name becomes a StoreError."""
     name, arguments = wire
     return _TYPES.get(name, StoreError)(*arguments)

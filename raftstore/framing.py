@@ -31,7 +31,7 @@ class FrameProtocol(TurnProtocol):
         raise NotImplementedError
 
     def flushed(self) -> None:
-        """Called after all messages of one read were passed to `received`."""
+        """Called after all messages from one socket read have been passed to `received`."""
 
     # ---- sending
 
@@ -61,7 +61,7 @@ class FrameProtocol(TurnProtocol):
             while end - offset >= _LENGTH.size:
                 (size,) = _LENGTH.unpack_from(view, offset)
                 if size > self.max_frame_bytes:
-                    raise InvalidRequest(f"frame of {size} bytes")
+                    raise InvalidRequest(f"frame of {size} bytes is too large")
                 start = offset + _LENGTH.size
                 if end - start < size:
                     break

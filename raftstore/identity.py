@@ -1,11 +1,12 @@
 """The IDs of stores and members, and the check of which certificates may connect to a member.
 
-As in etcd, IDs are hashes. A store's ID covers its founding members and a token, and a founder's ID
-covers its address and that token. A later member's ID covers its addresses, the store's ID and a
-random number from the client that adds it.
+As in etcd, IDs are hashes. A store's ID is derived from its founding members and a token, and a
+founding member's ID from its address and that token. The ID of a member that is added later is
+derived from its addresses, the store's ID and a random number chosen by the client.
 
-With TLS, a peer's certificate must name one of the member's organizations. The cluster's CA also
-signs kubelets and users, so its signature alone must not give access to the store.
+With TLS, a peer's certificate must contain one of the member's organizations. The cluster's CA also
+signs the certificates of kubelets and users, so its signature alone must not give access to the
+store.
 """
 
 from __future__ import annotations
@@ -39,13 +40,13 @@ def joiner_id(peer_addresses: Sequence[str], cluster: int, nonce: int) -> int:
 
 
 def _hash(*parts: str) -> int:
-    """Return a 63-bit hash that is never 0, which means "no member" in etcd's protocol."""
+    """Return a non-zero 63-bit hash. Zero is reserved for "no member" in etcd's protocol."""
     digest = hashlib.sha256("\0".join(parts).encode()).digest()
     return int.from_bytes(digest[:8]) >> 1 or 1
 
 
 def own_organizations(files: Mapping[str, str] | None) -> Organizations:
-    """Return the organizations (O) in a member's own certificate; none without TLS."""
+    """Return the organizations (O) in a member's own certificate, or an empty set without TLS."""
     if not files:
         return frozenset()
     return organizations(pathlib.Path(files["cert"]).read_bytes())
@@ -64,8 +65,9 @@ def is_allowed(transport: asyncio.BaseTransport, allowed: Organizations) -> bool
 
 
 def common_name(transport: asyncio.BaseTransport) -> str | None:
-    """Return the first CN of the peer's certificate: "" if it has none, None without a
-    certificate.
+    """Return the first common name (CN) in the peer's certificate.
+
+    Returns "" if the certificate has no CN, and None if the peer has no certificate.
     """
     if not transport.get_extra_info("peercert"):
         return None

@@ -1,8 +1,8 @@
-"""Expires leases by the leader's monotonic clock, never early.
+"""Expires leases according to the leader's monotonic clock. A lease never expires early.
 
 A new leader does not know when the last keep-alives arrived, so it restarts the TTL of every lease.
-The caller accepts a keep-alive only after it has confirmed its leadership. A keep-alive that a
-deposed leader accepted is therefore always older than the new leader's restart.
+A member accepts a keep-alive only after it has confirmed its leadership. Any keep-alive that a
+former leader accepted is therefore older than the new leader's restart of the TTL.
 """
 
 from __future__ import annotations
@@ -60,7 +60,10 @@ class Lessor:
             self._expired.discard(lease_id)
 
     def keep_alive(self, lease_id: int) -> Lease:
-        """Restart a lease's TTL. Raises LeaseNotFound, also while the lease is being revoked."""
+        """Restart a lease's TTL.
+
+        Raises LeaseNotFound if the lease is missing or is being revoked.
+        """
         ttl_s = self._table().ttl_s(lease_id)
         if lease_id in self._expired:
             raise LeaseNotFound(f"lease {lease_id} has expired")
@@ -76,7 +79,10 @@ class Lessor:
         return Lease(lease_id, max(0, int(left_s)), table.ttl_s(lease_id), keys)
 
     def _extend(self, lease_id: int) -> None:
-        """Move a lease's deadline. Its outdated queue entry is detected when it becomes due."""
+        """Reset a lease's deadline to a full TTL from now.
+
+        An existing queue entry is left in place, and is recognized as outdated when it becomes due.
+        """
         deadline_s = self._clock.now() + self._table().ttl_s(lease_id)
         queued = lease_id in self._deadlines_s
         self._deadlines_s[lease_id] = deadline_s

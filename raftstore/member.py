@@ -48,7 +48,7 @@ normal, because it learns of each commit before it applies the entry.
 
 
 class Member:
-    """Replicates the log, serves clients and expires leases."""
+    """A member of the store, which replicates the log, serves clients and expires leases."""
 
     def __init__(self) -> None:
         self._connections: dict[Connection, None] = {}  # Ordered, so that simulations replay.
@@ -154,7 +154,9 @@ class Member:
             connection.abort()
 
     async def health(self) -> Health:
-        """Report ready if a leader is known and the known committed entries are applied."""
+        """Report the member as ready if it has a leader and has applied the known committed
+        entries.
+        """
         if self._failure is not None:
             return Health(False, f"stopped: {self._failure}", failed=True)
         if self._node is None or self._address is None:
@@ -189,10 +191,10 @@ class Member:
         self._batcher.add(request, answer)
 
     def read(self, operation: Any, serializable: bool, ready: Callable[[Query], None]) -> None:
-        """Pass `ready` a function that reads the state, once that state is recent enough.
+        """Serve a read by calling `ready` with a query function once the state is up to date.
 
-        The function may be called later. It then reads a later state, which is still one that
-        was current at some time since the request.
+        The caller may defer running the query function. It then sees a newer state, which is still
+        valid because that state was current at some time after the request arrived.
         """
         question = wire.unpack(operation)
         requests.check_question(question)
@@ -284,7 +286,7 @@ class Member:
         self._node.read_barrier(done)
 
     def _check_quota(self, operation: Any, size_bytes: int) -> None:
-        """Raise NoSpace and the NOSPACE alarm if the operation would exceed the quota."""
+        """Activate the NOSPACE alarm and raise NoSpace if the operation would exceed the quota."""
         size_bytes += self._state.machine.store.size_bytes
         if size_bytes <= self._quota_bytes or not grows(operation):
             return
@@ -294,7 +296,7 @@ class Member:
 
     def _raft(self) -> Any:
         if self._node is None or self._failure is not None:
-            raise Unavailable(f"member {self._name} does not run")
+            raise Unavailable(f"member {self._name} is not running")
         return self._node.raft
 
     # ---- what happens by itself
@@ -320,13 +322,18 @@ class Member:
             )
 
     def _propose(self, operation: Any) -> None:
-        """Propose a write of the member itself. Raises Unavailable."""
+        """Propose a write that originates from this member rather than a client.
+
+        Raises Unavailable.
+        """
         request = Request(NO_CLIENT, 0, 0, wire.pack(operation))
         self._batcher.add(request, lambda answer: None)
 
     def _compact(self) -> None:
-        """Compact if it is due. Followers also sample revisions, so a new leader knows their
-        age.
+        """Compact the store if a compaction is due.
+
+        Followers also record the times of revisions, so that they can compact by age after becoming
+        the leader.
         """
         store = self._state.machine.store
         now_s = self._seams.clock.now()
@@ -336,7 +343,10 @@ class Member:
         self._compact_timer = self._seams.clock.call_later(self._policy.interval_s, self._compact)
 
     def _compacted(self) -> None:
-        """Advance idle watches, or they would resume at a compacted revision after a failover."""
+        """Send progress notifications to idle watches after a compaction.
+
+        Otherwise those watches would resume at a compacted revision after a failover.
+        """
         for connection in self._connections:
             connection.report_progress()
 
@@ -344,7 +354,7 @@ class Member:
         lost = self._node is None or self._node.raft.leader is None
         for connection in list(self._connections):
             if lost:
-                connection.end_watches(Unavailable("this member knows no leader"))
+                connection.end_watches(Unavailable("this member has no leader"))
             else:
                 connection.report_progress()
         self._progress_timer = self._seams.clock.call_later(
@@ -385,7 +395,7 @@ def _peer_address(settings: MemberSettings) -> str:
 
 
 def _peer(settings: MemberSettings) -> Peer:
-    """Describe this member for the other members."""
+    """Build the description that this member announces to its peers."""
     clients, urls = (settings.client_address,), tuple(settings.client_urls)
     return Peer((_peer_address(settings),), settings.name, clients, urls)
 

@@ -1,7 +1,7 @@
-"""Serves clients' requests to list and change members and to transfer the leadership.
+"""Serves client requests to list and change members and to transfer leadership.
 
-A client may repeat a change. An added member's ID derives from the client's random number, so
-adding it twice creates one member. For repeated removals and promotions, see `StoreClient`.
+A client may retry a change. A new member's ID is derived from a random number in the request, so a
+retried addition creates only one member. For retried removals and promotions, see `StoreClient`.
 """
 
 from __future__ import annotations
@@ -64,7 +64,9 @@ class MemberAdmin:
         return next(iter(self._known(self._node.raft.leader).client_addresses), "")
 
     def _known(self, key: str | None) -> Peer:
-        """Describe a member by its own announcement, or else by the configuration."""
+        """Return a member's details as it announced them, falling back to the Raft
+        configuration.
+        """
         transport = self._node.transport
         if key is None:
             return Peer(())
@@ -100,19 +102,19 @@ class MemberAdmin:
     # ---- changes
 
     def change(self, action: str, arguments: Sequence[Any], answer: Answer) -> None:
-        """Change the membership, and respond with the members once that is committed.
+        """Change the membership, and respond with the member list once the change is committed.
 
         Raises InvalidRequest or Unavailable.
         """
         if action not in self._changes:
-            raise InvalidRequest(f"members cannot be changed by {action!r}")
+            raise InvalidRequest(f"unknown membership action {action!r}")
         change = self._changes[action](*arguments)
 
         def done(outcome: Outcome, result: Any) -> None:
             if outcome is Outcome.APPLIED:
                 answer(wire.success(self.list()))
             elif outcome is Outcome.UNKNOWN:
-                answer(wire.failure(UnknownOutcome("leadership changed meanwhile")))
+                answer(wire.failure(UnknownOutcome("leadership changed during the request")))
             elif isinstance(result, StoreError):
                 answer(wire.failure(result))
             else:
@@ -135,7 +137,7 @@ class MemberAdmin:
         """Transfer the leadership to another member. Raises MemberNotFound."""
         raft, key = self._node.raft, format_id(target_id)
         if key not in raft.voters:
-            raise MemberNotFound(f"no member that votes has the id {target_id:x}")
+            raise MemberNotFound(f"no voting member has the ID {target_id:x}")
         if key == raft.key:
             answer(wire.success(None))
             return
@@ -163,7 +165,7 @@ def _updating(member_id: int, addresses: Sequence[str]) -> Change:
 def _checked(addresses: Sequence[str]) -> tuple[str, ...]:
     """Validate a member's peer addresses. Raises BadPeerAddress."""
     if not 0 < len(addresses) <= MAX_ADDRESSES or len(set(addresses)) < len(addresses):
-        raise BadPeerAddress(f"a member has 1 to {MAX_ADDRESSES} addresses, each once")
+        raise BadPeerAddress(f"expected 1 to {MAX_ADDRESSES} distinct peer addresses")
     for address in addresses:
         try:
             host, port = split_address(address)

@@ -7,9 +7,9 @@ from typing import cast
 
 
 class TurnProtocol(asyncio.Protocol):
-    """Collects the output of one event loop iteration, and writes it in one call.
+    """Buffers the output of one event loop iteration, and writes it with a single system call.
 
-    One system call for each of a thousand small responses would cost more than producing them.
+    With many small responses, a system call for each would cost more than producing the responses.
     """
 
     def __init__(self) -> None:

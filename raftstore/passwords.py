@@ -1,6 +1,6 @@
-"""Hashes passwords before they are replicated, since the salt is random.
+"""Hashes passwords. Hashing happens before replication, because the salt is random.
 
-The hashes are bcrypt in etcd's format, so users survive a migration in either direction.
+The hashes use bcrypt in etcd's format, so passwords remain valid after a migration to or from etcd.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Runs one member as a plain process: `python -m raftstore.process CONFIG.json`.
 
 This is for tests and debugging; a cluster runs `Member` in an actor. If the config has the key
-`gateway` (see `gateway.server`), the process also serves etcd's protocol. It prints "serving
-ADDRESS" once it serves, and exits on SIGTERM or SIGINT. The exit status is 1 if the member failed.
+`gateway` (see `gateway.server`), the process also serves etcd's protocol. The process prints
+"serving ADDRESS" when it is ready, and exits on SIGTERM or SIGINT. The exit status is 1 if the
+member failed.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ Query = Callable[[], Any]
 
 
 class Backend(Protocol):
-    """The member's side of the service. Responses are packed: see `wire.answer`."""
+    """The member operations that the service calls. Responses are packed (see `wire.answer`)."""
 
     @property
     def hub(self) -> WatchHub: ...
@@ -49,7 +49,10 @@ class Backend(Protocol):
     def time_to_live(self, lease_id: int, answer: Answer) -> None: ...
 
     def ping(self) -> Sequence[str]:
-        """Return the members' client addresses. Raises NotLeader unless this member leads."""
+        """Return the members' client addresses.
+
+        Raises NotLeader unless this member is the leader.
+        """
         ...
 
     def move_leader(self, target_id: int, answer: Answer) -> None: ...
@@ -201,7 +204,9 @@ class Connection(FrameProtocol):
             return wire.failure(error)
         expected, piece = next(self._exporting, (position, None))
         if expected != position:
-            wrong = InvalidRequest(f"the next piece is {expected}, not {position}")
+            wrong = InvalidRequest(
+                f"expected a request for export chunk {expected}, not {position}"
+            )
             return wire.failure(wrong)
         return wire.success(piece)
 
@@ -215,14 +220,14 @@ class Connection(FrameProtocol):
         filters: Sequence[EventType] = (),
     ) -> None:
         if len(self._watchers) >= MAX_WATCHES or request_id in self._watchers:
-            raise InvalidRequest("too many watches, or one with this id exists")
+            raise InvalidRequest("too many watches, or the watch ID is in use")
         if not key or not isinstance(key, bytes) or not isinstance(range_end, bytes):
             raise InvalidRequest("a watch needs a key")
         _check_numbers(start_revision, prev_kv)
         if not isinstance(filters, list | tuple) or any(
             f not in ("put", "delete") for f in filters
         ):
-            raise InvalidRequest("malformed request: events are filtered by put or delete")
+            raise InvalidRequest("malformed request: a watch filter must be put or delete")
         watcher = self._backend.hub.open(
             key, range_end, start_revision, prev_kv, lambda: self._has_news(request_id), filters
         )
@@ -267,7 +272,10 @@ class Connection(FrameProtocol):
             asyncio.get_running_loop().call_soon(self._pump)
 
     def _pump(self) -> None:
-        """Send one batch of each ready watch, up to a limit per turn. The others go first next."""
+        """Send one batch for each ready watch, up to a byte limit per event loop iteration.
+
+        Watches that were not served are served first in the next iteration.
+        """
         self._pumping, pumped_bytes = False, 0
         ready, self._ready = self._ready, {}
         if not self.writable:
@@ -282,7 +290,9 @@ class Connection(FrameProtocol):
             self._has_news(next(iter(rest)))
 
     def _send_batch(self, watch_id: int) -> int:
-        """Return the cost in bytes."""
+        """Send the next batch of a watch, and return the bytes to count towards the limit in
+        `_pump`.
+        """
         watcher = self._watchers.get(watch_id)
         if watcher is None:
             return 0
@@ -320,7 +330,7 @@ class Connection(FrameProtocol):
             self._throttle()
 
     def _send_answer(self, request_id: int, packed: bytes) -> None:
-        """Prepend the ID to a packed response, turning the msgpack pair into a triple."""
+        """Send a packed response, prepending the request ID without re-encoding the response."""
         self._backpressure.made(len(packed))
         self.send_packed(b"\x93" + wire.pack(request_id) + packed[1:])
 

@@ -27,7 +27,7 @@ class MemberSettings:
     state: str = "new"
     """`existing` for a member that was added to a running store."""
     identity: Mapping[str, str] | None = None
-    """`cluster` and `member` IDs (hex) to assume. Another member's directory is set aside."""
+    """The `cluster` and `member` IDs to use, in hex. Another member's directory is moved aside."""
     cluster_token: str = ""
     """An input of the IDs that the founding members derive."""
     client_urls: Sequence[str] = ()
@@ -39,8 +39,9 @@ class MemberSettings:
     election_timeout_s: Sequence[float] = (0.8, 1.6)
     """The shortest and the longest time without a heartbeat before an election starts."""
     snapshot_entries: int = SnapshotPolicy.entries
-    """The minimum number of entries between snapshots. They must also exceed half the last one's
-    size.
+    """The minimum number of entries between snapshots.
+
+    Their total size must also exceed half the size of the previous snapshot.
     """
     keep_entries: int = SnapshotPolicy.keep_entries
     """The entries that stay in the log after a snapshot, for followers that lag slightly."""

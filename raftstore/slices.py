@@ -1,8 +1,8 @@
 """Sends large read results in slices, so that one response never blocks Raft or other clients.
 
-A result only refers to the store's immutable records, so keeping it costs 8 bytes per key. The
-member responds with the result without its long lists of keys, and the client requests these one
-slice at a time. The client thus sets the pace, and cancelling the request frees the result.
+The member first responds with the result minus its long key lists. The client then requests the
+lists one slice at a time, so the client sets the pace. Cancelling the request frees the result. A
+result only references the store's immutable records, so keeping it costs 8 bytes per key.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class SlicedReads:
         self._is_scheduled = False
 
     def run(self, request_id: int, query: Callable[[], Any]) -> None:
-        """Respond with the result of `query`. If that is a generator, run one step per turn."""
+        """Run `query` and send its result.
+
+        If `query` returns a generator, advance it by one step per event loop iteration.
+        """
         try:
             result = query()
             if isinstance(result, GeneratorType):
@@ -86,7 +89,9 @@ class SlicedReads:
         return wire.pack((wire.SLICED, (head, [*lists])))
 
     def slice(self, request_id: int, number: int, offset: int) -> bytes:
-        """Pack the keys of a list from `offset` on, and whether more follow."""
+        """Pack the slice of a key list that starts at `offset`, with a flag for whether more
+        follow.
+        """
         try:
             kvs = self._kept[request_id][number]
         except LookupError:
@@ -110,7 +115,10 @@ class SlicedReads:
 def _detach(
     result: Any, path: Path, room_bytes: int, lists: dict[Path, Sequence[KeyValue]]
 ) -> tuple[Any, int]:
-    """Move the lists of keys that do not fit into `lists`. Return the rest and the room left."""
+    """Move the key lists that exceed `room_bytes` out of `result` and into `lists`.
+
+    Returns the remaining result and the number of bytes still available.
+    """
     if isinstance(result, RangeResult):
         left_bytes = room_bytes
         for kv in result.kvs:

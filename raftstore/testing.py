@@ -1,7 +1,7 @@
-"""An implementation of the `Store` interface in this process, without Raft, disk or network.
+"""An in-process implementation of the `Store` interface, without Raft, disk or network.
 
-It is for tests of the store's users. Revisions, transactions, watches and errors use the real
-store's code, but leases never expire.
+Use it to test code that depends on the store. Revisions, transactions, watches and errors use the
+real store's code, but leases never expire.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ class MemoryStore(StoreCalls):
         self._hub = WatchHub(lambda: self._machine.store)
 
     async def start(self, seams: object = None) -> None:
-        """Nothing to do."""
+        """Do nothing. This method exists for compatibility with `StoreClient`."""
 
     async def stop(self) -> None:
-        """Nothing to do."""
+        """Do nothing. This method exists for compatibility with `StoreClient`."""
 
     async def execute(self, op: Op, *, serializable: bool = False) -> Any:
         if isinstance(op, Range) or (isinstance(op, Txn) and txn.is_read_only(op)):

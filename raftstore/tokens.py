@@ -43,10 +43,10 @@ def verify(text: str, secret: bytes, now_s: float) -> Token:
         raise InvalidAuthToken("not a token") from None
     signature, payload = signed[:_SIGNATURE_BYTES], signed[_SIGNATURE_BYTES:]
     if not secret or not hmac.compare_digest(signature, _signature(payload, secret)):
-        raise InvalidAuthToken("not a token of this store")
+        raise InvalidAuthToken("the token was not issued by this store")
     token = Token(*msgpack.unpackb(payload))
     if token.expires_s < now_s:
-        raise InvalidAuthToken("the token's time is up")
+        raise InvalidAuthToken("the token has expired")
     return token
 
 

@@ -1,4 +1,7 @@
-"""The store's requests and results, as tuples: cheap to create, immutable, and sent unchanged."""
+"""The store's request and result types.
+
+They are named tuples, which are cheap to create, immutable, and serializable without conversion.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +32,11 @@ class KeyValue(NamedTuple):
 
 
 class Compare(NamedTuple):
-    """Compares the `target` of `key` with `value`. A missing key has version and revisions 0.
+    """A transaction condition that compares the `target` field of `key` with `value`.
 
-    As in etcd, comparing the value of a missing key is false for every operator. With a
-    `range_end`, the comparison must hold for every existing key of the range. An empty range is
-    compared like a missing key, whose lease is 0 too.
+    A missing key has a version, revisions and lease of 0. As in etcd, comparing the value of a
+    missing key is false for every operator. With a `range_end`, the comparison must hold for every
+    existing key in the range, and an empty range is treated like a missing key.
     """
 
     key: bytes
@@ -46,9 +49,9 @@ class Compare(NamedTuple):
 class Range(NamedTuple):
     """Reads the keys in `[key, range_end)`, or only `key` if `range_end` is empty.
 
-    Revision 0 means the latest, and limit 0 means no limit. The revision bounds filter the keys,
-    which are then sorted and finally limited. As in etcd, the result's `count` is that of the whole
-    range.
+    Revision 0 means the latest revision, and limit 0 means no limit. The keys are filtered by the
+    revision bounds, then sorted, and then limited. As in etcd, the result's `count` is the number
+    of keys in the whole range.
     """
 
     key: bytes
@@ -94,7 +97,10 @@ Op = Range | Put | Delete | Txn
 
 
 class RangeResult(NamedTuple):
-    """`revision` is the store's at the time of the read. `count` ignores the limit."""
+    """The result of a Range.
+
+    `revision` is the store's revision at the time of the read. `count` ignores the limit.
+    """
 
     revision: int
     kvs: Sequence[KeyValue]
@@ -114,7 +120,7 @@ class DeleteResult(NamedTuple):
 
 
 class TxnResult(NamedTuple):
-    """`responses` has one result for each operation of the executed branch, in order."""
+    """The result of a Txn. `responses` has one result for each executed operation, in order."""
 
     revision: int
     succeeded: bool
@@ -140,7 +146,10 @@ class WatchBatch(NamedTuple):
 
 
 class Lease(NamedTuple):
-    """`ttl_s` is the remaining time, or -1 for an expired lease. `granted_s` is the initial TTL."""
+    """A lease.
+
+    `ttl_s` is the remaining time, or -1 if it has expired. `granted_s` is the initial TTL.
+    """
 
     id: int
     ttl_s: int
@@ -166,7 +175,7 @@ class MemberStatus(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A member as the other members know it. One without a name has never started."""
+    """An entry in the store's member list. A member without a name has never started."""
 
     id: int
     name: str
@@ -192,9 +201,10 @@ class AddedMember(NamedTuple):
 
 
 class HashKv(NamedTuple):
-    """One member's hash. Members with the same records up to `revision` have equal hashes.
+    """The hash of one member's records up to `revision`.
 
-    Hashes are comparable only if they have the same `compact_revision`.
+    Members with the same records have equal hashes. Hashes are comparable only if they have the
+    same `compact_revision`.
     """
 
     hash: int
@@ -203,7 +213,10 @@ class HashKv(NamedTuple):
 
 
 class Alarm(NamedTuple):
-    """An alarm. Until it is cleared, `nospace` rejects growth and `corrupt` rejects everything."""
+    """An alarm, which stays active until it is cleared.
+
+    `nospace` rejects requests that grow the store, and `corrupt` rejects all requests.
+    """
 
     member_id: int
     kind: AlarmKind
@@ -218,7 +231,10 @@ class Permission(NamedTuple):
 
 
 class AuthStatus(NamedTuple):
-    """`revision` changes with every change of users, roles and permissions."""
+    """The authentication status.
+
+    `revision` increases with each change to users, roles or permissions.
+    """
 
     enabled: bool
     revision: int

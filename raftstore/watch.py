@@ -1,9 +1,9 @@
 """Watches deliver every revision once and in order, from any retained revision.
 
-A watcher is *synced* once it has been offered everything up to the current revision, and new events
+A watcher is *synced* once it has been offered all events up to the current revision, and new events
 are then queued for it. A watcher that starts in the past, or whose queue is full, is *unsynced*: it
-reads the history in slices until it has caught up. A slow watcher therefore costs a bounded queue
-and misses nothing. If compaction overtakes it, it gets an error.
+reads the history in slices until it has caught up. A slow watcher therefore uses bounded memory and
+misses no events. If the revisions that it needs are compacted, it gets an error.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Watcher:
         return not self._queue and not self._synced and self._next_revision <= self._hub.revision
 
     def take(self) -> WatchBatch | None:
-        """Return the next batch, or None until `notify` is called. Raises Compacted."""
+        """Return the next batch, or None if the caller must wait for `notify`. Raises Compacted."""
         if not self._queue and not self._synced:
             batch = self._catch_up()
             if batch is not None:
@@ -114,7 +114,9 @@ class Watcher:
         return None
 
     def _covers(self, record: KeyValue) -> bool:
-        """Select records before their values are decompressed."""
+        """Return whether a record's key is in the watched range, without decompressing its
+        value.
+        """
         return in_range(record.key, self.key, self.range_end)
 
     def wants(self, event: Event) -> bool:

@@ -36,9 +36,10 @@ from raftstore.types import (
 
 
 class Kind(IntEnum):
-    """The first field of every operation. The numbers are in logs on disk and must never change.
+    """The operation type, which is the first field of every operation.
 
-    Values from 20 on are queries, which are served from the state and never logged.
+    The numbers are stored in logs on disk and must never change. Values of 20 and above are
+    queries, which are served from the state and never logged.
     """
 
     RANGE = 0
@@ -117,7 +118,10 @@ _RANGE_FIELDS = (bytes, bytes, int, int, bool, bool, str, str, int, int, int, in
 
 
 def _bounded(op: Range) -> Range:
-    """Treat a negative limit, as etcd does, and an unreachably large one as no limit."""
+    """Replace a negative or extremely large limit with 0 (no limit).
+
+    etcd also treats a negative limit as no limit.
+    """
     return op if 0 <= op.limit < 1 << 63 else op._replace(limit=0)
 
 

@@ -1,6 +1,6 @@
 """Stress tests of a running cluster, with pods on simulated nodes and with the user's objects.
 
-`load` keeps objects churning and `verdict` judges the measurements by a `profile`. `burner` runs
-kube-burner's configuration files. Both send their requests through a `session`, which labels every
-object so that `cleanup` can find it.
+`load` continuously creates and deletes objects, and `verdict` compares the measurements with the
+objectives of a `profile`. `burner` runs kube-burner configuration files. Both kinds of test send
+their requests through a `session`, which labels every object so that `cleanup` can find it.
 """

@@ -23,14 +23,17 @@ DELETES_AT_ONCE = 16
 
 
 class Journal:
-    """A file with the ids of the runs whose objects may still exist."""
+    """A file that lists the IDs of the runs whose objects may still exist."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Raises BlockingIOError while another run holds the lock."""
+        """Hold an exclusive lock on the journal.
+
+        Raises BlockingIOError if another run holds the lock.
+        """
         with self._path.open("ab") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
@@ -46,7 +49,7 @@ class Journal:
         return run_id
 
     async def remove_objects(self, client: Client) -> list[str]:
-        """Delete the objects of all recorded runs, and return the problems."""
+        """Delete the objects of all recorded runs, and return a message for each failure."""
         if not (run_ids := self.run_ids()):
             return []
         problems = await remove(client, f"{RUN_LABEL} in ({','.join(run_ids)})")
@@ -56,9 +59,10 @@ class Journal:
 
 
 async def remove(client: Client, selector: str) -> list[str]:
-    """Delete the selected cluster-scoped objects, wait until they are gone, and return problems.
+    """Delete the selected cluster-scoped objects, and wait until they are gone.
 
-    Namespaces go first: their pods need the nodes, and their objects need the definitions.
+    Returns a message for each failure. Namespaces are deleted first, because removing their
+    contents requires the nodes and the CustomResourceDefinitions to still exist.
     """
     problems = await _remove_all(client, selector, [resource_of("namespaces")])
     try:
@@ -71,7 +75,7 @@ async def remove(client: Client, selector: str) -> list[str]:
 
 
 async def _remove_all(client: Client, selector: str, kinds: Sequence[Resource]) -> list[str]:
-    """Give up after PATIENCE_S without progress."""
+    """Delete the selected objects of these kinds, giving up after PATIENCE_S without progress."""
     fewest, fewest_pods, progress_s = float("inf"), float("inf"), time.monotonic()
     while True:
         left, problems = {}, []

@@ -17,7 +17,7 @@ FIGURES = ("acknowledgedWrites", "lostWrites", "longestOutageSeconds")
 
 
 async def run(command: Sequence[str]) -> Row:
-    """Run `raykube chaos run` and return its result. Cancellation returns the partial result."""
+    """Run `raykube chaos run` and return its result, which is partial if the task is cancelled."""
     process = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, process_group=0
     )
@@ -43,8 +43,9 @@ async def _printed(process: asyncio.subprocess.Process) -> bytes:
 
 
 def joined(stress: Row, experiment: Row) -> Row:
-    """Merge two results: take the worse verdict, and shift the experiment to the test's
-    timeline.
+    """Merge the results of a stress test and a chaos experiment.
+
+    The worse verdict wins, and the experiment's times are shifted to the test's timeline.
     """
     verdicts, reasons = [stress["verdict"], experiment["verdict"]], [*experiment["reasons"]]
     if experiment["verdict"] == PASSED and not experiment.get("faults"):

@@ -1,4 +1,4 @@
-"""Keeps a population of objects alive: creates, replaces, reads and lists them."""
+"""Generates load by creating, replacing, reading and listing a fixed number of objects."""
 
 from __future__ import annotations
 
@@ -26,7 +26,11 @@ READS_PER_S, LIST_EVERY_S = 10.0, 5.0
 
 @dataclass(frozen=True)
 class Plan:
-    """`pods` exist at all times, and `churn_per_s` of them are replaced each second."""
+    """The parameters of a stress test.
+
+    `pods` is the number of pods to maintain, and `churn_per_s` is how many of them are replaced
+    each second.
+    """
 
     pods: int
     churn_per_s: float
@@ -37,7 +41,11 @@ class Plan:
 
 
 class Population:
-    """Records a failed request and continues. `churn`, `read` and `list` run until cancelled."""
+    """Maintains a set of objects and sends requests for them.
+
+    A failed request is recorded and does not stop the test. `churn`, `read` and `list` run until
+    they are cancelled.
+    """
 
     def __init__(
         self, session: Session, tracker: PodTracker, spec: ObjectSet, resource: Resource
@@ -71,7 +79,7 @@ class Population:
         return sum(not test(item) for item in found["items"])
 
     async def churn(self) -> None:
-        """Replace the oldest objects, and catch up after a delay."""
+        """Replace the oldest objects at the configured rate, catching up after any delay."""
         if not self.spec.churn_per_s:
             return
         begun_s, room = time.monotonic(), asyncio.Semaphore(REPLACED_AT_ONCE)
@@ -115,7 +123,10 @@ class Population:
             await asyncio.sleep(LIST_EVERY_S)
 
     async def _read_all(self) -> int:
-        """Return the size of the list. Decoding it would delay the other timed requests."""
+        """List the objects, and return the size of the response.
+
+        The response is not decoded, because that would delay the other timed requests.
+        """
         target = with_query(path(self._resource, NAMESPACE), {"labelSelector": self._selector})
         stream = await self._session.client.stream("GET", target)
         try:

@@ -24,7 +24,7 @@ _POD_FIELDS = {
 
 
 def read_template(path: Path, libraries: Sequence[Template] = ()) -> Template:
-    """Raises ValueError."""
+    """Read and parse a template file. Raises ValueError if it is unreadable or invalid."""
     try:
         data = path.read_bytes()
     except OSError as error:

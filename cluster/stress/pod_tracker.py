@@ -27,7 +27,10 @@ class PodTimes:
 
 
 def samples(pods: Iterable[PodTimes], condition: str, limit_s: float, now_s: float) -> list[float]:
-    """Return the latencies. A pod that is overdue counts with the time that it has waited."""
+    """Return each pod's latency to reach `condition`.
+
+    A pod that is still waiting after `limit_s` contributes the time that it has waited so far.
+    """
     found = []
     for pod in pods:
         if condition in pod.latencies_s:
@@ -38,7 +41,11 @@ def samples(pods: Iterable[PodTimes], condition: str, limit_s: float, now_s: flo
 
 
 class PodTracker:
-    """`on_event` is the handler of a pod informer. `group_of` assigns a new pod to a group."""
+    """Records the lifecycle times of pods.
+
+    Register `on_event` as the handler of a pod informer. `group_of` assigns each new pod to a
+    group.
+    """
 
     def __init__(self, group_of: Callable[[Object], str]) -> None:
         self._group_of = group_of
@@ -57,7 +64,7 @@ class PodTracker:
         return len(self.starting) + len(self._requested_s)
 
     def requested(self, key: str) -> None:
-        """Measure from now, for a pod that the run creates itself."""
+        """Start the latency measurement for a pod that the test is about to create."""
         self._requested_s[key] = time.monotonic()
 
     def refused(self, key: str) -> None:

@@ -49,7 +49,11 @@ class Profile:
 def _applicable(
     limits_s: Mapping[str, float], churn_per_s: float, *, has_pods: bool
 ) -> dict[str, float]:
-    """Without churn, the steady state has no writes and no pod starts to set a limit for."""
+    """Return the latency limits that apply to a set of objects.
+
+    Without churn there are no writes or pod starts in the steady state, so their limits are
+    omitted.
+    """
     measured = ["create", "delete"] * bool(churn_per_s) + ["get", "list"]
     measured += [POD_START] * bool(churn_per_s and has_pods)
     return {what: limits_s[what] for what in measured}
@@ -73,7 +77,10 @@ def read(name: str) -> Profile:
 
 
 def parse(document: Object, directory: Path = Path()) -> Profile:
-    """Template files are relative to `directory`. Raises ValueError."""
+    """Validate a StressProfile document and build the profile. Raises ValueError.
+
+    Template paths are relative to `directory`.
+    """
     definition = resources.files(__package__).joinpath("definition.yaml").read_bytes()
     spec = Documents(definition).read(document)["spec"]
     p99_s = _seconds(spec["p99"])

@@ -47,14 +47,16 @@ class Watchers:
 
 @dataclass
 class Progress:
-    """What the generators have received, from the supervisor's reports of their state."""
+    """Tracks the bytes that the load generators have received, as reported by the supervisor."""
 
     received_bytes: dict[str, int]
     """By generator. The count starts again when a generator is restarted."""
     problems: dict[str, str] = field(default_factory=dict)
 
     def update(self, actors: Mapping[str, Any]) -> int:
-        """Return the bytes that are new, and record generators that are not running."""
+        """Return the bytes received since the last update, and record generators that are not
+        running.
+        """
         new_bytes = 0
         for name, before in self.received_bytes.items():
             entry = actors.get(name) or {}

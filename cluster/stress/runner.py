@@ -32,7 +32,11 @@ class Workload(Protocol):
     def calls(self) -> Sequence[Call]: ...
 
     async def play(self, session: Session, tasks: Tasks, say: Say) -> None:
-        """Raises Aborted, ValueError for a template, or the error of an untimed request."""
+        """Run the workload.
+
+        Raises Aborted if the run cannot continue, and ValueError for an invalid template. Errors of
+        untimed requests propagate.
+        """
         ...
 
     def judge(self, seen: Observations, session: Session) -> Row: ...
@@ -41,7 +45,10 @@ class Workload(Protocol):
 async def run(
     kubeconfig: str, run_id: str, workload: Workload, say: Say, record: Run | None = None
 ) -> Row:
-    """Return the result, also if the task is cancelled. The caller removes the run's objects."""
+    """Run a workload and return its result, even if the task is cancelled.
+
+    The caller must delete the objects that the run has created.
+    """
     config = ClientConfig.from_kubeconfig(kubeconfig)
     client = Client(config, system_seams(), "raykube-stress", timeout_s=REQUEST_S)
     session, tasks, seen = Session(client, run_id), Tasks(), Observations(time.monotonic())

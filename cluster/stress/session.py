@@ -40,7 +40,10 @@ async def timed(
 
 
 class Session:
-    """Creates namespaced objects only in namespaces that the run itself has created."""
+    """Sends the API requests of one run.
+
+    Namespaced objects are created only in namespaces that the run itself has created.
+    """
 
     def __init__(self, client: Client, run_id: str) -> None:
         self.client, self.run_id = client, run_id
@@ -56,7 +59,10 @@ class Session:
         return meta.namespace(obj) in self.namespaces if meta.namespace(obj) else is_labelled
 
     async def resource(self, api_version: str, kind: str) -> Resource:
-        """Look up a kind, and wait for it if the run may just have defined it. Raises Aborted."""
+        """Look up the API resource for a kind. Raises Aborted if the cluster does not serve it.
+
+        If the run has created a CustomResourceDefinition, the lookup is retried for a while.
+        """
         deadline_s = time.monotonic() + SERVED_S * self._defines_kinds
         while (api_version, kind) not in self._resources:
             try:
@@ -72,7 +78,7 @@ class Session:
         return self._resources[api_version, kind]
 
     async def create_namespace(self, name: str, metadata: Mapping[str, Any] | None = None) -> None:
-        """Raises Aborted if the namespace exists and the run did not create it."""
+        """Create a namespace for the run. Raises Aborted if it already existed before the run."""
         if name in self.namespaces:
             return
         namespace = {"metadata": {**(metadata or {}), "name": name}}
@@ -89,7 +95,9 @@ class Session:
         self._with_account.discard(name)
 
     async def await_account(self, namespace: str) -> None:
-        """Admission rejects a pod until its namespace has the default service account."""
+        """Wait for the namespace's default service account, without which admission rejects
+        pods.
+        """
         deadline_s = time.monotonic() + ACCOUNT_S
         while namespace not in self._with_account:
             if await self.client.find("serviceaccounts", "default", namespace):
@@ -103,7 +111,7 @@ class Session:
     async def create(
         self, calls: list[Call], resource: Resource, obj: Object, labels: Mapping[str, str]
     ) -> Object | None:
-        """Return the stored object, or None if the request failed."""
+        """Create an object and return it as stored, or return None if the request failed."""
         assert not resource.namespaced or meta.namespace(obj) in self.namespaces
         if not resource.namespaced:
             obj["metadata"].pop("namespace", None)
@@ -117,7 +125,7 @@ class Session:
         return stored
 
     async def delete(self, calls: list[Call], resource: Resource, obj: Object) -> None:
-        """Delete exactly this object, and not a later one with the same name."""
+        """Delete an object by UID, so that a newer object with the same name is not affected."""
         name, namespace, uid = meta.name(obj), meta.namespace(obj), obj["metadata"]["uid"]
 
         def send() -> Awaitable[Object]:

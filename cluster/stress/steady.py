@@ -24,7 +24,9 @@ POLL_S, SETTLE_S, GENERATORS_POLL_S = 0.5, 60.0, 1.0
 
 
 class SteadyLoad:
-    """See `runner.Workload`."""
+    """A `runner.Workload` that creates a profile's objects and then replaces them at a fixed
+    rate.
+    """
 
     def __init__(self, plan: Plan, profile: Profile) -> None:
         self._plan, self._profile = plan, profile
@@ -38,7 +40,10 @@ class SteadyLoad:
         self.tracker = PodTracker(lambda pod: pod["metadata"]["labels"].get(SET_LABEL, ""))
 
     def use_generators(self, folder: str, names: Sequence[str]) -> None:
-        """Leave the watchers to these actors of the cluster in `folder`, if there are any."""
+        """Run the watchers in the named load generator actors, if there are any.
+
+        `folder` is the cluster directory.
+        """
         self._folder, self._generators = folder, remote_watchers.Progress(dict.fromkeys(names, 0))
 
     async def _follow_generators(self, session: Session) -> None:
@@ -90,7 +95,7 @@ class SteadyLoad:
             await asyncio.sleep(self._plan.duration_s)
 
     async def _settle(self) -> int:
-        """Wait while pods become Ready, and return the number of objects that are not."""
+        """Wait as long as pods keep becoming Ready, and return the number of unready objects."""
         started, progress_s = 0, time.monotonic()
         while True:
             left = self.tracker.pending + sum([await each.unready() for each in self._populations])

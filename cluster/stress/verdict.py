@@ -1,4 +1,4 @@
-"""Turns the measurements of a stress test into objectives and a verdict. Pure."""
+"""Evaluates the measurements of a stress test against its objectives, and gives a verdict."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Findings:
     warnings: list[str] = field(default_factory=list)
     pods: Sequence[PodTimes] = ()
     steady_s: float | None = None
-    """The time from which latencies count. None if the run did not get there."""
+    """The start of the steady state, from which latencies count. None if it was never reached."""
 
 
 def latencies(calls: Sequence[Call], verb: str, limit_s: float, ended_s: float) -> list[float]:
@@ -53,7 +53,11 @@ def p99(seconds: Sequence[float]) -> float | None:
 def set_objectives(
     spec: ObjectSet, calls: Sequence[Call], found: Findings, ended_s: float
 ) -> Iterator[Row]:
-    """Kubernetes states its objectives for the steady state, so the fill does not count."""
+    """Evaluate the latency objectives of one object set.
+
+    Kubernetes defines its objectives for the steady state, so requests made while the cluster was
+    being filled are excluded.
+    """
     steady_s = ended_s if found.steady_s is None else found.steady_s
     calls = [call for call in calls if call.invoked_s >= steady_s]
     prefix = "" if spec.name == PODS else f"{spec.name}: "
@@ -68,7 +72,7 @@ def set_objectives(
 
 
 def _steady_pods(found: Findings) -> list[PodTimes]:
-    """Return the pods of the steady state, and earlier ones that never became Ready."""
+    """Return the pods created in the steady state, and earlier pods that never became Ready."""
     if (steady_s := found.steady_s) is None:
         return []
     return [p for p in found.pods if p.created_s >= steady_s or READY not in p.latencies_s]
@@ -79,7 +83,7 @@ def failed(calls: Sequence[Call]) -> list[Call]:
 
 
 def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
-    """Return a result in the form of `chaos.verdict.judge`."""
+    """Decide the verdict, and return a result in the same format as `chaos.verdict.judge`."""
     broken = [
         f"{row['name']}: {row['measured']:g} s (limit: {row['limit']:g} s)"
         for row in found.objectives
@@ -104,7 +108,7 @@ def judge(seen: Observations, found: Findings, failed_percent: float) -> Row:
 
 
 def cards(result: Row) -> list[tuple[str, str, str]]:
-    """Return the report's cards that have a value. The objectives name the missing ones."""
+    """Return the report's summary cards, omitting those that have no measurement."""
     return [card for card in CARDS if result["figures"].get(card[0]) is not None]
 
 

@@ -44,33 +44,36 @@ async def write(file: File, pieces: AsyncIterator[Any]) -> int:
 
 
 def parts(file: File, size_bytes: int) -> Iterator[bytes]:
-    """Yield the first `size_bytes` of the file in chunks."""
+    """Yield the first `size_bytes` bytes of the file in chunks."""
     for offset in range(0, size_bytes, READ_BYTES):
         yield file.read_at(offset, min(READ_BYTES, size_bytes - offset))
 
 
 def seal(file: File, size_bytes: int) -> None:
-    """Append the checksum to a database of this size."""
+    """Append the SHA-256 checksum of the first `size_bytes` bytes to the file."""
     file.write_at(size_bytes, _digest(file, size_bytes))
 
 
 class Backup:
-    """An open backup. The constructor and every read can raise InvalidBackup."""
+    """A backup file that is open for reading.
+
+    The constructor and all reads can raise InvalidBackup.
+    """
 
     def __init__(self, file: File, *, checked: bool = True) -> None:
-        """With `checked`, a file without a valid checksum is rejected."""
+        """Open a backup. If `checked` is true, reject a file without a valid checksum."""
         size_bytes = file.size()
         sealed = size_bytes % _SECTOR_BYTES == _DIGEST_BYTES
         if not sealed and checked:
-            raise InvalidBackup("it has no checksum: is it complete, and a backup at all?")
+            raise InvalidBackup("the file has no checksum; it is incomplete or is not a backup")
         if sealed and checked and not _is_intact(file, size_bytes - _DIGEST_BYTES):
-            raise InvalidBackup("it is damaged: its checksum is another one")
+            raise InvalidBackup("the file is damaged: its checksum does not match")
         try:
             self._bolt = BoltFile(file)
         except DamagedFile as error:
             raise InvalidBackup(str(error)) from error
         if records.KEYS not in self._bolt.buckets():
-            raise InvalidBackup("it has no keys: it is no database of etcd")
+            raise InvalidBackup("the file has no keys bucket, so it is not an etcd database")
 
     @cached_property
     def compacted(self) -> tuple[int, int]:

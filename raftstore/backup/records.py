@@ -1,9 +1,9 @@
-"""Converts between the buckets of etcd's database and the state of `Machine.dump`. Pure.
+"""Converts between the buckets of etcd's database and the state of `Machine.dump`.
 
 The keys of the bucket `key` are revisions: the main revision, `_`, the sub-revision, and `t` for a
-deletion. Numbers are big-endian, and values are etcd's protobuf messages. etcd has no place for
-client sessions or the token signing key, so a restore invalidates both, as it does etcd's own
-tokens.
+deletion. Numbers are big-endian, and values are etcd's protobuf messages. etcd's format cannot hold
+client sessions or the token signing key, so a restore invalidates all sessions and tokens. A
+restore of etcd also invalidates its tokens.
 """
 
 from __future__ import annotations
@@ -125,10 +125,10 @@ def revisions(items: Iterable[Item]) -> Iterator[list[KeyValue]]:
 def revision_of(key: bytes) -> int:
     """Return the main revision in a key of the bucket `key`. Raises InvalidBackup."""
     if len(key) not in (_REVISION.size, _REVISION.size + 1):
-        raise InvalidBackup(f"{key!r} is no revision")
+        raise InvalidBackup(f"{key!r} is not a valid revision")
     main, separator, _ = _REVISION.unpack_from(key)
     if separator != b"_" or key[_REVISION.size :] not in (b"", _DELETED):
-        raise InvalidBackup(f"{key!r} is no revision")
+        raise InvalidBackup(f"{key!r} is not a valid revision")
     return int(main)
 
 
@@ -140,7 +140,7 @@ def _record(key: bytes, value: bytes) -> KeyValue:
     if key.endswith(_DELETED) and len(key) > _REVISION.size:
         return KeyValue(kv.key, b"", 0, revision, 0)
     if kv.mod_revision != revision or kv.version < 1 or not 0 < kv.create_revision <= revision:
-        raise InvalidBackup(f"revision {revision} has a record of another one")
+        raise InvalidBackup(f"revision {revision} has a record of a different revision")
     return KeyValue(kv.key, kv.value, kv.create_revision, revision, kv.version, kv.lease)
 
 
@@ -196,7 +196,7 @@ def _text(name: bytes) -> str:
     try:
         return name.decode()
     except UnicodeDecodeError:
-        raise InvalidBackup(f"{name!r} is no name of a user or role") from None
+        raise InvalidBackup(f"{name!r} is not a valid user or role name") from None
 
 
 def _parsed(message: Any, data: bytes) -> Any:

@@ -1,9 +1,9 @@
 """Creates the data directories of a new store from a backup.
 
 As with etcdctl, keys keep their revisions, versions and leases, users and roles are kept, lease
-timers restart, and the caller names the members. Each directory gets the same snapshot at the first
-log index, no log, and the member's identity. The new store has its own ID, so its members cannot
-mix with those of the original or of an earlier restore.
+timers restart, and the caller names the members. Each directory gets the member's identity and the
+same snapshot at the first log index, but no log. The new store has its own ID, so its members
+cannot communicate with the members of the original store or of an earlier restore.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class FolderInUse(Exception):
 
 
 class Restored(NamedTuple):
-    """The new store's revision. Revisions before `compacted_revision` cannot be read."""
+    """The result of a restore. Revisions before `compacted_revision` cannot be read."""
 
     revision: int
     compacted_revision: int
@@ -43,7 +43,10 @@ class Edit(Protocol):
     def reads(self, key: bytes) -> bool: ...
 
     def changes(self, values: Mapping[bytes, bytes]) -> Mapping[bytes, bytes | None]:
-        """Return new values, given the current ones of the keys read. None deletes a key."""
+        """Return the keys to change, given the current values of the keys that `reads` selects.
+
+        A new value of None deletes the key.
+        """
         ...
 
 
@@ -111,7 +114,7 @@ def _writer(
 
 
 def _edited(backup: Backup, edit: Edit) -> list[KeyValue]:
-    """Return the records of the revision that follows the backup's last one."""
+    """Apply an edit to the backup's keys, and return the records of the resulting new revision."""
     newest = {kv.key: kv for records in backup.records() for kv in records if edit.reads(kv.key)}
     current = {key: kv for key, kv in newest.items() if kv.version}
     changes = edit.changes({key: kv.value for key, kv in current.items()})
@@ -130,7 +133,7 @@ def _edited(backup: Backup, edit: Edit) -> list[KeyValue]:
 def _state(
     backup: Backup, bump_revision: int, edit: Edit | None
 ) -> tuple[list[Any], Iterable[Any]]:
-    """Return the head and the chunks of a snapshot: see `ReplicatedState.cut`."""
+    """Convert a backup to a snapshot's head and chunks, in the format of `ReplicatedState.cut`."""
     finished, scheduled = backup.compacted
     head = list(backup.head)
     records: Iterable[list[KeyValue]] = backup.records()

@@ -23,9 +23,10 @@ class Saved(NamedTuple):
 
 
 async def save(disk: Disk, path: str, pieces: AsyncIterator[Any]) -> Saved:
-    """Save a member's export. `path` is replaced only on success.
+    """Save a member's export as a backup file. `path` is replaced only on success.
 
-    Raises InvalidBackup if the file cannot be read back, OSError, and the errors of `pieces`.
+    Raises InvalidBackup if the file cannot be read back, and OSError if it cannot be written.
+    Errors raised by `pieces` propagate.
     """
     part = path + _PART
     with _new(disk, part) as file:
@@ -46,7 +47,7 @@ def inspect(file: File) -> Saved:
 
 @contextlib.contextmanager
 def _new(disk: Disk, path: str) -> Iterator[File]:
-    """Provide an empty file, and remove it if the body raises."""
+    """Create an empty file, and remove it if the `with` block raises an exception."""
     file = disk.open(path, create=True)
     try:
         file.truncate(0)

@@ -1,8 +1,8 @@
-"""Encodes and decodes the pages of a bbolt file (go.etcd.io/bbolt, file format 2). Pure.
+"""Encodes and decodes the pages of a bbolt file (go.etcd.io/bbolt, file format 2).
 
 A page starts with its number, its kind, its element count and the number of overflow pages that
-follow it. An element has the offset of its key and value, relative to the element itself. Numbers
-are little-endian. Pages 0 and 1 are copies of `Meta`, and the valid one with the higher transaction
+follow it. An element holds the offset of its key and value, relative to the element itself. Numbers
+are little-endian. Pages 0 and 1 are both meta pages, and the valid page with the higher transaction
 number is used.
 """
 
@@ -136,7 +136,7 @@ def _addresses(page: bytes, element_bytes: int) -> range:
     _, _, count, _ = HEADER.unpack_from(page)
     end = HEADER.size + count * element_bytes
     if end > len(page):
-        raise DamagedFile(f"{count} elements do not fit")
+        raise DamagedFile(f"{count} elements do not fit in the page")
     return range(HEADER.size, end, element_bytes)
 
 

@@ -23,12 +23,12 @@ class BoltFile:
     """The buckets of an open file. Pages are read on demand."""
 
     def __init__(self, file: File) -> None:
-        """Raises DamagedFile unless there is an intact meta page."""
+        """Open a bbolt file. Raises DamagedFile if it is truncated or has no valid meta page."""
         self._file = file
         self._meta = _meta(file)
         if self._meta.pages * self._meta.page_bytes > file.size():
             raise DamagedFile(
-                f"the file is cut off: it should have {self._meta.pages} pages of "
+                f"the file is truncated: expected {self._meta.pages} pages of "
                 f"{self._meta.page_bytes} bytes"
             )
         root = _Tree(self, self._meta.root, None)
@@ -63,10 +63,10 @@ class BoltFile:
         header = self._file.read_at(number * size_bytes, pages.HEADER.size)
         own, _, _, overflow = pages.HEADER.unpack(header)
         if own != number:
-            raise DamagedFile(f"page {number} calls itself {own}")
+            raise DamagedFile(f"page {number} has the page number {own} in its header")
         total_bytes = (1 + overflow) * size_bytes
         if number + overflow >= self._meta.pages or total_bytes > MAX_PAGE_BYTES:
-            raise DamagedFile(f"page {number} goes beyond the file")
+            raise DamagedFile(f"page {number} extends past the end of the file")
         return self._file.read_at(number * size_bytes, total_bytes)
 
     @property
@@ -103,7 +103,7 @@ class _Tree:
         page = self._page(number)
         self._visited += 1
         if depth > MAX_DEPTH or self._visited > self._file.pages:
-            raise DamagedFile(f"page {number}: pages refer to one another in a circle")
+            raise DamagedFile(f"page {number}: the page references form a cycle")
         if _kind(number, page) == pages.LEAF:
             yield number, page
             return
@@ -114,7 +114,7 @@ class _Tree:
     def _children(number: int, page: bytes) -> list[pages.BranchElement]:
         children = _elements(number, pages.decode_branch, page)
         if not children:
-            raise DamagedFile(f"page {number}: a branch without children")
+            raise DamagedFile(f"page {number}: the branch page has no children")
         return children
 
     def _page(self, number: int) -> bytes:
@@ -122,30 +122,30 @@ class _Tree:
 
 
 def _meta(file: File) -> Meta:
-    """Return the newer of the two meta pages that is valid."""
+    """Return the newest valid meta page. Raises DamagedFile if neither meta page is valid."""
     found = [pages.decode_meta(file.read_at(0, pages.META_BYTES))]
     sizes = [found[0].page_bytes] if found[0] else pages.PAGE_SIZES
     found += [pages.decode_meta(file.read_at(size, pages.META_BYTES)) for size in sizes]
     intact = [meta for meta in found if meta is not None]
     if not intact:
-        raise DamagedFile("it is no bbolt file, or both of its meta pages are damaged")
+        raise DamagedFile("not a bbolt file, or both of its meta pages are damaged")
     return max(intact, key=lambda meta: meta.transaction)
 
 
 def _bucket(file: BoltFile, name: bytes, value: bytes) -> _Tree:
     if len(value) < pages.BUCKET_HEAD.size:
-        raise DamagedFile(f"bucket {name!r} has no head")
+        raise DamagedFile(f"bucket {name!r} has no header")
     root, _ = pages.BUCKET_HEAD.unpack_from(value)
     inline = value[pages.BUCKET_HEAD.size :] if not root else None
     if inline is not None and len(inline) < pages.HEADER.size:
-        raise DamagedFile(f"bucket {name!r} is cut off")
+        raise DamagedFile(f"bucket {name!r} is truncated")
     return _Tree(file, root, inline)
 
 
 def _kind(number: int, page: bytes) -> int:
     kind: int = pages.HEADER.unpack_from(page)[1]
     if kind not in (pages.LEAF, pages.BRANCH):
-        raise DamagedFile(f"page {number} should be a leaf or a branch, and is of kind {kind}")
+        raise DamagedFile(f"page {number}: expected a leaf or a branch, found kind {kind}")
     return kind
 
 

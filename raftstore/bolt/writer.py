@@ -41,7 +41,7 @@ class BoltWriter:
         return self._next * pages.PAGE_BYTES
 
     def write(self, encode: Any, *elements: Any) -> int:
-        """Append `encode(page number, *elements)`, and return the page number."""
+        """Append the page that `encode` builds from `elements`, and return its page number."""
         number = self._next
         data: bytes = encode(number, *elements)
         self._file.write_at(number * pages.PAGE_BYTES, data)
@@ -93,7 +93,7 @@ class TreeWriter:
 
 
 class _Level:
-    """The partly filled page of one level."""
+    """The partly filled page at one level of the tree."""
 
     def __init__(self, encode: Any, element_bytes: int) -> None:
         self.encode, self.element_bytes = encode, element_bytes

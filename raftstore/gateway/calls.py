@@ -1,4 +1,4 @@
-"""Turns the handlers of etcd's services into methods with authentication, limits and errors."""
+"""Wraps the handlers of etcd's services with authentication, size limits and error mapping."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ MethodKind = Literal["unary", "server_stream", "bidi_stream"]
 
 
 class Channel(Protocol):
-    """Decodes the requests and encodes the responses of one call: protobuf or JSON."""
+    """Decodes the requests and encodes the responses of one call, as either protobuf or JSON."""
 
     @property
     def http(self) -> Request: ...
 
     async def request(self, request_type: Any) -> Any:
-        """Return the only request. Raises StoreError or CallFailed."""
+        """Return the single request of a unary call. Raises StoreError or CallFailed."""
 
     def requests(self, request_type: Any) -> AsyncIterator[Any]: ...
 
@@ -56,7 +56,7 @@ class EtcdMethod:
         return self.serve(_ProtobufChannel(call))
 
     async def serve(self, channel: Channel) -> None:
-        """Raises CallFailed with etcd's code and text."""
+        """Serve one call. Raises CallFailed with etcd's status code and message on an error."""
         self.started += 1
         code = StatusCode.CANCELLED
         try:
@@ -73,7 +73,7 @@ class EtcdMethod:
 
 
 class Service(Protocol):
-    """`name` is the full gRPC name of the service."""
+    """One of etcd's gRPC services. `name` is the fully qualified service name."""
 
     name: str
 
@@ -90,7 +90,7 @@ def methods_of(services: list[Service]) -> dict[str, EtcdMethod]:
 
 
 class Calls:
-    """Makes methods from handlers."""
+    """A factory that wraps service handlers as `EtcdMethod` objects."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -138,7 +138,7 @@ class Calls:
 
 def check_request_size(size_bytes: int) -> None:
     if size_bytes > MAX_REQUEST_BYTES:
-        raise RequestTooLarge(f"more than {MAX_REQUEST_BYTES} bytes")
+        raise RequestTooLarge(f"the request exceeds {MAX_REQUEST_BYTES} bytes")
 
 
 def _requires_leader(request: Request) -> bool:

@@ -14,7 +14,10 @@ from raftstore.types import Member
 
 
 class Cluster:
-    """`peer_scheme` is the scheme of the members' peer URLs, http or https."""
+    """Implements etcd's Cluster service.
+
+    `peer_scheme` is the scheme of peer URLs: http or https.
+    """
 
     name = "etcdserverpb.Cluster"
 

@@ -23,7 +23,7 @@ from raftstore.types import (
 )
 
 MAX_TXN_OPERATIONS = 128
-"""The default of etcd's `--max-txn-ops`. A nested transaction gets what its parent leaves."""
+"""The default of etcd's `--max-txn-ops`. A nested transaction shares its parent's limit."""
 SORT_ORDERS = ("", "ascend", "descend")
 SORT_TARGETS = ("key", "version", "create", "mod", "value")
 COMPARE_RESULTS = ("=", ">", "<", "!=")
@@ -43,7 +43,7 @@ def range_of(request: Any) -> Range:
     """Convert a RangeRequest. Raises InvalidSortOption."""
     order, target = request.sort_order, request.sort_target
     if not (0 <= order < len(SORT_ORDERS) and 0 <= target < len(SORT_TARGETS)):
-        raise InvalidSortOption("no such order or target")
+        raise InvalidSortOption("unknown sort order or sort target")
     return Range(
         request.key,
         request.range_end,

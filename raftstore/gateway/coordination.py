@@ -1,7 +1,7 @@
 """etcd's Lock and Election services (v3lock and v3election).
 
-In etcd these services are clients of their own member, so they pass on an error's text without its
-code.
+etcd implements these services as clients of the local member, so their errors keep the message but
+lose the gRPC status code.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 
 class Asker(NamedTuple):
-    """The sender of a request. An empty user name means that it is anonymous.
+    """The identity of a request's sender. An empty user name means an anonymous request.
 
     `revision` is the auth revision of the token, or BY_CERTIFICATE.
     """
@@ -70,7 +70,10 @@ class AuthKey(NamedTuple):
 
 
 class Core:
-    """`local` is the member that this gateway represents."""
+    """The state that a gateway's services share.
+
+    `local` is the member that the gateway represents.
+    """
 
     def __init__(
         self, seams: Seams, store: StoreClient, local: MemberClient, allowed: Organizations
@@ -130,7 +133,7 @@ class Core:
     async def from_leader_or_local(
         self, request: Callable[[StoreClient | MemberClient], Awaitable[T]]
     ) -> T:
-        """Ask the leader, or the local member if there is no quorum."""
+        """Send a request to the leader, and fall back to the local member if there is no quorum."""
         if self.has_leader:
             with contextlib.suppress(TimeoutError, Unavailable):
                 return await wait_for(request(self.store), LEADER_TIMEOUT_S)
@@ -138,11 +141,11 @@ class Core:
 
     async def check_leader(self) -> None:
         if not self.has_leader and not (await self.status()).leader:
-            raise NoLeader("this member knows no leader")
+            raise NoLeader("this member has no leader")
 
     @contextlib.asynccontextmanager
     async def requiring_leader(self) -> AsyncIterator[None]:
-        """Raise NoLeader if the local member has no leader now, or loses it during the body."""
+        """Raise NoLeader if the local member has no leader, or loses it during the `with` block."""
         await self.check_leader()
         scope = asyncio.timeout(None)
         try:
@@ -167,7 +170,10 @@ class Core:
     # ---- headers
 
     def header(self, revision: int = 0) -> pb.ResponseHeader:
-        """Return a response header. Revision 0 means the newest that this gateway has seen."""
+        """Return a response header.
+
+        If `revision` is 0, use the latest revision that the gateway has seen.
+        """
         self._revision = max(self._revision, revision)
         return pb.ResponseHeader(
             cluster_id=self._cluster_id,
@@ -177,7 +183,7 @@ class Core:
         )
 
     def header_without_revision(self) -> pb.ResponseHeader:
-        """Return the header for responses that do not come from the key space, as etcd does."""
+        """Return a response header without a revision, as etcd does for non-key-value requests."""
         return pb.ResponseHeader(
             cluster_id=self._cluster_id, member_id=self._member_id, raft_term=self._term
         )
@@ -201,11 +207,12 @@ class Core:
     async def identify(self, call: Request) -> Asker:
         """Identify the sender by its token, or else by its certificate's CN. Raises AuthError.
 
-        As for the store itself, a certificate must name one of the store's organizations.
+        As with direct connections to the store, the certificate must contain an allowed
+        organization.
         """
         transport = call.connection.transport
         if transport is None or not is_allowed(transport, self._allowed):
-            raise PermissionDenied("the certificate is not of the store's users")
+            raise PermissionDenied("the client certificate does not allow access to the store")
         token = call.headers.get(b"token") or call.headers.get(b"authorization")
         if token:
             return await self._owner(token.decode(errors="replace"))
@@ -232,8 +239,8 @@ class Core:
         try:
             hashed, revision, secret = await self.store.query([Kind.AUTH_STATE, "password", name])
         except UserNotFound as error:
-            raise AuthFailed("no such user or another password") from error
+            raise AuthFailed("invalid user name or password") from error
         if not await asyncio.to_thread(passwords.matches, password, hashed):
-            raise AuthFailed("no such user or another password")
+            raise AuthFailed("invalid user name or password")
         expires_s = int(self.seams.clock.wall()) + tokens.TTL_S
         return tokens.sign(Token(name, revision, expires_s), secret)

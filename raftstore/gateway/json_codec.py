@@ -34,7 +34,10 @@ class ObjectScanner:
         self._in_string = False
 
     def end(self, buffer: bytearray) -> int | None:
-        """Return the offset after the object, or None. Raises RequestTooLarge."""
+        """Return the offset just past the first object, or None if the object is incomplete.
+
+        Raises RequestTooLarge.
+        """
         end = self._scan(buffer)
         if (end or len(buffer)) > MAX_JSON_BYTES:
             raise RequestTooLarge(f"more than {MAX_JSON_BYTES} bytes of JSON")
@@ -74,10 +77,11 @@ def decode(text: bytes, request_type: Any, renamed: Mapping[str, str]) -> Any:
 
 
 def _known(fields: Any, descriptor: Any) -> dict[str, Any]:
-    """Drop unknown fields, as etcd does, and check base64 and enums. Raises ValueError.
+    """Drop unknown fields, as etcd does, and validate base64 and enum values. Raises ValueError.
 
-    json_format would skip invalid characters in base64, and `ignore_unknown_fields` would make it
-    skip misspelled enum values too. Either would execute a different request than the client's.
+    json_format skips invalid base64 characters, and with `ignore_unknown_fields` it also skips
+    misspelled enum values. In both cases the gateway would execute a request that the client did
+    not send.
     """
     if not isinstance(fields, dict):
         raise ValueError(f"expected a JSON object for {descriptor.name}")

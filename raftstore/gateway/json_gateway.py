@@ -102,7 +102,7 @@ _HTTP_STATUSES = {
 
 
 class JsonGateway:
-    """`methods` are keyed by their gRPC path."""
+    """Serves the gRPC methods over HTTP with JSON bodies. `methods` is keyed by gRPC path."""
 
     def __init__(self, methods: Mapping[str, EtcdMethod]) -> None:
         self._methods = {
@@ -129,7 +129,11 @@ class JsonGateway:
 
 
 class _JsonChannel:
-    """A streamed response is one line and one HTTP chunk per message: clients rely on both."""
+    """A `Channel` for JSON over HTTP.
+
+    Each streamed message is sent as one line in its own HTTP chunk, because clients rely on that
+    framing.
+    """
 
     def __init__(self, request: Request, is_stream: bool, renamed: Mapping[str, str]) -> None:
         self.http, self._is_stream, self._renamed = request, is_stream, renamed
@@ -179,7 +183,10 @@ class _JsonChannel:
             await self.http.write(part)
 
     async def _discard_body(self) -> None:
-        """Many clients lose a response that arrives while they are still sending."""
+        """Read and discard the rest of the request body.
+
+        Many clients miss a response that arrives while they are still sending.
+        """
         left_bytes = 2 * json_codec.MAX_JSON_BYTES
         while (left_bytes := left_bytes - len(self.http.take(left_bytes))) and not self.http.ended:
             await self.http.read_more()

@@ -20,7 +20,10 @@ _RANGE_TAG, _TXN_TAG, _RESPONSES_TAG = b"\x0a", b"\x22", b"\x1a"
 
 
 class LargeResponse:
-    """`result` is the decoded head of `sliced`. The owner must call `close`."""
+    """A response that is encoded slice by slice. The caller must call `close`.
+
+    `result` is the decoded head of `sliced`, without the long key lists.
+    """
 
     def __init__(self, sliced: SlicedResult, result: Any, header: pb.ResponseHeader) -> None:
         self.sliced, self.result, self.header = sliced, result, header
@@ -32,7 +35,7 @@ class LargeResponse:
         return size_bytes
 
     async def parts(self) -> AsyncIterator[bytes]:
-        """Yield the message, after `measure`. Raises Unavailable."""
+        """Yield the encoded message in parts. Call `measure` first. Raises Unavailable."""
         for part in self._parts:
             if isinstance(part, bytes):
                 yield part

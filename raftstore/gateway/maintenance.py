@@ -32,7 +32,10 @@ _logger = logging.getLogger(__name__)
 
 
 class Maintenance:
-    """`scratch_folder` is the directory in which backups are written before they are sent."""
+    """Implements etcd's Maintenance service.
+
+    Backups are staged in `scratch_folder` before they are sent.
+    """
 
     name = "etcdserverpb.Maintenance"
 
@@ -52,13 +55,16 @@ class Maintenance:
         }
 
     async def alarm(self, request: Any, asker: Asker) -> Any:
-        """List the alarms of a kind (NONE means all), or raise or clear one alarm."""
+        """List, activate or deactivate alarms.
+
+        When listing, the alarm type NONE selects all types.
+        """
         raised = [tuple(fields) for fields in await self._core.query(asker, Kind.ALARMS)]
         if request.action == pb.AlarmRequest.GET:
             wanted = (ALARMS.get(request.alarm), *(ALARMS.values() if not request.alarm else ()))
             return self._alarms(alarm for alarm in raised if alarm[1] in wanted)
         if request.alarm not in ALARMS:
-            raise InvalidRequest("no such alarm")
+            raise InvalidRequest("unknown alarm type")
         changed = request.memberID, ALARMS[request.alarm]
         activate = request.action == pb.AlarmRequest.ACTIVATE
         if not activate and changed not in raised:
@@ -116,7 +122,7 @@ class Maintenance:
         try:
             await self._core.store.move_leader(request.targetID)
         except MemberNotFound as error:
-            raise BadTransferee("no voting member has this id") from error
+            raise BadTransferee("no voting member has this ID") from error
         return pb.HeaderOnly(header=self._core.header())
 
     async def snapshot(self, request: Any, asker: Asker) -> AsyncIterator[Any]:
@@ -152,4 +158,4 @@ class Maintenance:
             finally:
                 file.close()
         except OSError as error:
-            raise Unavailable(f"no backup can be made in {self._scratch_folder}") from error
+            raise Unavailable(f"failed to write a backup in {self._scratch_folder}") from error

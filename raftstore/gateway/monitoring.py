@@ -30,7 +30,10 @@ _PROMETHEUS = {"content-type": prometheus.CONTENT_TYPE}
 
 
 class Monitoring:
-    """`/metrics` needs a certificate of an `allowed` organization, as the data does."""
+    """Serves the monitoring endpoints.
+
+    Like data requests, `/metrics` requires a client certificate from an `allowed` organization.
+    """
 
     def __init__(
         self, core: Core, methods: Mapping[str, EtcdMethod], allowed: Organizations
@@ -71,7 +74,7 @@ class Monitoring:
         return HTTPStatus.SERVICE_UNAVAILABLE, JSON, body
 
     async def _alarms(self, *, serializable: bool) -> set[str]:
-        """Read the raised alarms. This read needs no permission and works under every alarm."""
+        """Return the active alarms. This read needs no permission, and no alarm blocks it."""
         if serializable:
             alarms = await self._core.local.query([Kind.ALARMS])
         else:
@@ -95,7 +98,7 @@ class Monitoring:
         return HTTPStatus.OK, TEXT, "".join([*lines * ("verbose" in query), "ok\n"]).encode()
 
     async def _check(self, name: str) -> None:
-        """Raise StoreError if the check fails."""
+        """Run the named health check, and raise StoreError if it fails."""
         if name == "non_learner":
             if await self._is_learner(await self._core.status()):
                 raise StoreError("the member is a learner")
@@ -113,7 +116,7 @@ class Monitoring:
     async def _metrics(self, request: Request) -> Page:
         transport = request.connection.transport
         if transport is None or not is_allowed(transport, self._allowed):
-            return HTTPStatus.FORBIDDEN, TEXT, b"the certificate is not of the store's users\n"
+            return HTTPStatus.FORBIDDEN, TEXT, b"the certificate does not allow store access\n"
         try:
             status = await self._core.status()
             is_learner = await self._is_learner(status)

@@ -42,7 +42,7 @@ GRACE_S = 1.0
 
 
 class Gateway:
-    """Serves etcd's clients."""
+    """A component that serves etcd's v3 API and forwards the requests to the store."""
 
     def __init__(self) -> None:
         self._server: Server | None = None
@@ -113,8 +113,6 @@ class Gateway:
             await self._store.stop()
 
     async def health(self) -> Health:
-        """Report ready if the local member responds and knows a leader."""
+        """Report the gateway as ready if the local member responds and has a leader."""
         ready = self._address is not None and self._core.has_leader
-        return Health(
-            ready, "serving" if ready else "its member does not respond or knows no leader"
-        )
+        return Health(ready, "serving" if ready else "its member does not respond or has no leader")

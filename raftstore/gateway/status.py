@@ -90,7 +90,7 @@ _TABLE: dict[type[StoreError], tuple[StatusCode, str]] = {
 
 
 class Relayed(StoreError):
-    """An error that one of etcd's client-side services passes on, with its text but no code."""
+    """An error of the Lock or Election service, which is sent with the status code UNKNOWN."""
 
 
 class MalformedMessage(StoreError):
@@ -98,7 +98,10 @@ class MalformedMessage(StoreError):
 
 
 def status_of(error: StoreError) -> tuple[StatusCode, str]:
-    """Return an error's code and text. An error that etcd does not have keeps its own text."""
+    """Return etcd's status code and message for an error.
+
+    An error that has no equivalent in etcd keeps its own message.
+    """
     if isinstance(error, MalformedMessage):
         return StatusCode.INTERNAL, str(error)
     if isinstance(error, Relayed):

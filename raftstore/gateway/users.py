@@ -110,7 +110,7 @@ class Users:
     async def role_grant(self, request: Any, asker: Asker) -> Any:
         granted = request.perm
         if granted.permType >= len(KINDS):
-            raise InvalidRequest("no such kind of permission")
+            raise InvalidRequest("unknown permission type")
         span = granted.key, granted.range_end
         kind = KINDS[granted.permType]
         return await self._change(asker, "role_grant_permission", request.name, kind, *span)

@@ -50,7 +50,10 @@ class Watches:
 
 
 class _Responses:
-    """A queue that is bounded in bytes. `get` raises the stream's failure after the last one."""
+    """A response queue with a limit on its size in bytes.
+
+    If the stream has failed, `get` raises the error once the queue is empty.
+    """
 
     def __init__(self) -> None:
         self._queue: deque[tuple[Any, int]] = deque()
@@ -99,7 +102,10 @@ class _Stream:
         self._progress_requests = 0
 
     async def read(self, requests: AsyncIterator[Any]) -> None:
-        """Execute requests. The watches continue after the client has half-closed the stream."""
+        """Handle the client's requests.
+
+        Watches continue after the client has half-closed the stream.
+        """
         async for request in requests:
             kind = request.WhichOneof("request_union")
             if kind == "create_request":
@@ -135,7 +141,10 @@ class _Stream:
             await watch.created.wait()
 
     def _new_id(self, wanted: int) -> int:
-        """Return the requested watch ID, or the next free one for 0. Raises InvalidRequest."""
+        """Return the requested watch ID, or the next free ID if `wanted` is 0.
+
+        Raises InvalidRequest.
+        """
         if wanted in self._watches and wanted:
             raise InvalidRequest("mvcc: duplicate watch ID provided on the WatchStream")
         if len(self._watches) >= MAX_WATCHES:
@@ -161,7 +170,7 @@ class _Stream:
             await self.send(watch_id, canceled=True)
 
     async def _serve_progress_requests(self) -> None:
-        """Respond to all waiting requests with one round through the store."""
+        """Respond to all pending progress requests, using a single read of the store's revision."""
         while count := self._progress_requests:
             now = (await self._core.store.range(b"\0", count_only=True)).revision
             while not await self._report_progress(now, count):
@@ -180,7 +189,9 @@ class _Stream:
             await self._told.wait()
 
     async def _report_progress(self, now: int, count: int) -> bool:
-        """Send the responses if every watch has sent all events up to revision `now`."""
+        """Send `count` progress responses if every watch has sent all events up to revision
+        `now`.
+        """
         async with self.turn:
             reached = self._reached(now)
             if reached >= now:
@@ -195,7 +206,7 @@ class _Stream:
         return task
 
     def _check(self, task: asyncio.Task[None]) -> None:
-        """Close the stream after an exception, so that the client learns of it."""
+        """Fail the stream if `task` raised an exception, so that the client receives the error."""
         if not task.cancelled() and (error := task.exception()) is not None:
             self.responses.fail(error)
 

@@ -40,7 +40,10 @@ class Call(Stream):
         return int(match[1]) * _UNITS_S[match[2]]
 
     async def request(self) -> bytes:
-        """Return the next message. Raises CallFailed, also if there is none."""
+        """Return the next request message.
+
+        Raises CallFailed on an error or if there is no message.
+        """
         message = await self._next_message()
         if message is None:
             raise CallFailed(StatusCode.INTERNAL, "the request has no message")
@@ -66,13 +69,16 @@ class Call(Stream):
         return unframed(self.take(size_bytes))
 
     async def answer(self, message: bytes) -> None:
-        """Send a message, and wait while flow control holds it back."""
+        """Send a response message, and wait while flow control blocks it."""
         if not self.started:
             self.open(_OPENED)
         await self.write(framed(message))
 
     async def answer_in_parts(self, size_bytes: int, parts: AsyncIterator[bytes]) -> None:
-        """Send one message of this size. Each part is produced after the client took the last."""
+        """Send one message of `size_bytes` bytes in parts.
+
+        Each part is produced only after the previous part has been sent.
+        """
         if size_bytes > MAX_RESPONSE_BYTES:
             sizes = f"{size_bytes} vs. {MAX_RESPONSE_BYTES}"
             text = f"grpc: trying to send message larger than max ({sizes})"
@@ -112,9 +118,10 @@ def framed(message: bytes) -> bytes:
 
 
 def framed_size(buffer: bytearray) -> int:
-    """Return the size of the first message with its prefix, as far as it is known yet.
+    """Return the size of the first message in `buffer`, including its prefix.
 
-    Raises CallFailed if the message is too large.
+    If the prefix is still incomplete, return the size of the prefix. Raises CallFailed if the
+    message is too large.
     """
     if len(buffer) < _PREFIX_BYTES:
         return _PREFIX_BYTES

@@ -16,12 +16,15 @@ from raftstore.grpc_server.stream import Stream, StreamConnection
 MAX_STREAMS = 10_000
 MAX_UNSENT_BYTES = 64 << 20
 MAX_LARGE_MESSAGES = 4
-"""How many messages larger than a stream's window are received at once. Others wait their turn."""
+"""How many messages larger than a stream's window are received concurrently. Others wait."""
 _logger = logging.getLogger(__name__)
 
 
 class Connection(StreamConnection):
-    """Calls `open_stream` for each request. `now` returns monotonic time in seconds."""
+    """An HTTP/2 server connection, which calls `open_stream` for each request.
+
+    `now` returns the monotonic time in seconds.
+    """
 
     def __init__(
         self,
@@ -89,7 +92,7 @@ class Connection(StreamConnection):
         self.write(frames.frame(frames.HEADERS, flags | frames.END_HEADERS, number, block))
 
     def end(self, stream: Stream, trailers: bytes) -> None:
-        """Complete a response, and stop the client if it is still sending the request."""
+        """Complete a response, and reset the stream if the client is still sending the request."""
         self.write_headers(stream.id, frames.END_STREAM, trailers)
         self._forget(stream.id)
         if not stream.ended:
@@ -166,7 +169,7 @@ class Connection(StreamConnection):
         first_flags, _, block = self._block
         block += payload
         if len(block) > MAX_BYTES:
-            raise Violation(frames.PROTOCOL_ERROR, f"headers of more than {MAX_BYTES} bytes")
+            raise Violation(frames.PROTOCOL_ERROR, f"the headers exceed {MAX_BYTES} bytes")
         if flags & frames.END_HEADERS:
             self._block = None
             self._on_block(first_flags, number, bytes(block))

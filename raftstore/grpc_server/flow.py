@@ -13,7 +13,7 @@ TURN_BYTES = 256 << 10
 
 
 class Sending(Protocol):
-    """A stream with data to send. `window` is the number of bytes that its client accepts."""
+    """A stream with data to send. `window` is the stream's flow-control window in bytes."""
 
     id: int
     window: int

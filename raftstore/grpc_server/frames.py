@@ -1,4 +1,4 @@
-"""Frames of HTTP/2 (RFC 9113, 4 and 6)."""
+"""Encodes and decodes HTTP/2 frames (RFC 9113, sections 4 and 6)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _SETTING_RANGES = {
 
 
 class Violation(Exception):
-    """A connection error. `code` is sent in the GOAWAY frame."""
+    """An HTTP/2 connection error. `code` is sent in the GOAWAY frame."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -56,7 +56,7 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def head(buffer: bytes, offset: int) -> tuple[int, int, int, int]:
-    """Return the payload size, kind, flags and stream of a valid frame header. Raises Violation."""
+    """Parse a frame header into its payload size, type, flags and stream ID. Raises Violation."""
     high, low, kind, flags, stream = _HEAD.unpack_from(buffer, offset)
     size = high << 16 | low
     if size > MAX_FRAME_BYTES:
@@ -91,7 +91,7 @@ def settings(values: Mapping[int, int]) -> bytes:
 
 
 def read_settings(payload: bytes) -> dict[int, int]:
-    """Return the last value of each setting. Raises Violation."""
+    """Parse a SETTINGS payload. If a setting is repeated, the last value wins. Raises Violation."""
     if len(payload) % _SETTING.size:
         raise Violation(FRAME_SIZE_ERROR, "a truncated setting")
     values = list(_SETTING.iter_unpack(payload))

@@ -1,4 +1,4 @@
-"""Header blocks (RFC 7541)."""
+"""Encodes and decodes HPACK header blocks (RFC 7541)."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ class _Table(HeaderTable):
 class HeaderReader:
     """Decodes the header blocks of one connection.
 
-    Most blocks of a busy client do not change the dynamic table. Their results are cached until
-    another block changes it.
+    Most blocks from a busy client do not change the dynamic table. The decoded headers of such
+    blocks are cached until the table changes.
     """
 
     def __init__(self) -> None:

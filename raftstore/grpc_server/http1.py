@@ -16,7 +16,7 @@ READ_AHEAD_BYTES = 64 << 10
 
 
 class Http1Connection(ClientConnection):
-    """Passes requests to `handle`, each after the response to the previous one."""
+    """An HTTP/1.1 server connection, which passes requests to `handle` one at a time."""
 
     def __init__(self, handle: Callable[[Request], None], budget: Budget) -> None:
         super().__init__(budget)

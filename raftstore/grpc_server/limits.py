@@ -1,4 +1,4 @@
-"""Limits on what clients may make the server hold or do."""
+"""Limits on the memory and the work that clients can demand of the server."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ _logger = logging.getLogger(__name__)
 
 
 class Budget:
-    """The open connections of a server, and the request bytes that they hold together."""
+    """Tracks a server's open connections and the total size of their buffered requests."""
 
     def __init__(self) -> None:
         self.connections: dict[ClientConnection, None] = {}
         self.held_bytes = 0
 
     def enforce(self) -> None:
-        """Close the largest holders, so that one client cannot make the others fail."""
+        """Close the connections that buffer the most data until the total is within the limit.
+
+        This keeps one client from causing failures for the other clients.
+        """
         while self.held_bytes > MAX_SERVER_BYTES:
             largest = max(self.connections, key=lambda connection: connection.held_bytes)
             _logger.warning(
@@ -37,7 +40,10 @@ class Budget:
 
 
 class ClientConnection(TurnProtocol):
-    """A connection of either HTTP version. `closed` must release all held bytes."""
+    """The base class of HTTP/1.1 and HTTP/2 connections.
+
+    `closed` must release all buffered bytes.
+    """
 
     def __init__(self, budget: Budget) -> None:
         super().__init__()
@@ -72,7 +78,11 @@ class PingPolicy:
         self._early = 0
 
     def allows(self, now_s: float, has_responded: bool) -> bool:
-        """A response resets the count: clients then send a ping to measure the bandwidth."""
+        """Record a ping, and return whether the client is still within the keepalive policy.
+
+        Sending a response resets the count of early pings, because clients follow responses with a
+        ping to estimate the bandwidth.
+        """
         if has_responded:
             self._early = 0
         elif now_s - self._last_s < MIN_PING_INTERVAL_S:

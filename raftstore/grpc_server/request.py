@@ -1,4 +1,4 @@
-"""A request of either HTTP version, as its handler sees it."""
+"""The request interface for handlers, which is the same for HTTP/1.1 and HTTP/2."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ JSON = {"content-type": "application/json"}
 
 
 class Request:
-    """`headers` has lower-case names, and HTTP/2's `:method` and `:path` in both versions."""
+    """An HTTP request and its response.
+
+    The names in `headers` are lower-case. The pseudo-headers `:method` and `:path` are present for
+    HTTP/1.1 too.
+    """
 
     __slots__ = ("_news", "body", "connection", "ended", "gone", "headers", "started", "task")
 
@@ -39,7 +43,7 @@ class Request:
         await next_signal(self._news)
 
     def take(self, size_bytes: int) -> bytes:
-        """Remove and return the start of the body."""
+        """Remove and return up to `size_bytes` bytes from the start of the buffered body."""
         taken = bytes(self.body[:size_bytes])
         del self.body[:size_bytes]
         self.connection.hold(-len(taken))
@@ -58,7 +62,7 @@ class Request:
         raise NotImplementedError
 
     def abort(self) -> None:
-        """Break off the response, so that the client cannot mistake it for a complete one."""
+        """Abort the response, so that the client does not treat it as complete."""
         raise NotImplementedError
 
     async def respond(self, status: HTTPStatus, headers: Mapping[str, str], body: bytes) -> None:
@@ -76,7 +80,9 @@ class Request:
         self._news.set()
 
     def release(self) -> None:
-        """Free the buffers at once: the process rarely collects reference cycles."""
+        """Free the buffers immediately, because the cyclic garbage collector rarely runs in this
+        process.
+        """
         self.gone = True
         self.connection.hold(-len(self.body))
         self.body.clear()

@@ -29,7 +29,7 @@ DEADLINE_SLACK_S = 0.05
 
 
 class Server:
-    """`methods` are keyed by path, as in `/etcdserverpb.KV/Put`."""
+    """A gRPC and HTTP server. `methods` is keyed by path, such as `/etcdserverpb.KV/Put`."""
 
     def __init__(self, seams: Seams, methods: Mapping[str, Method], handler: Handler) -> None:
         self._seams, self._handler = seams, handler
@@ -125,7 +125,7 @@ class Server:
 
 
 class _VersionDetector(ClientConnection):
-    """Chooses the HTTP version from the first bytes, then forwards all events."""
+    """Detects the HTTP version from a connection's first bytes, and delegates to its protocol."""
 
     def __init__(self, connect: Callable[[bool], ClientConnection], budget: Budget) -> None:
         super().__init__(budget)

@@ -1,5 +1,6 @@
-"""Multi-version state as pure data structures: the same commands give the same state anywhere.
+"""The store's multi-version state, as deterministic in-memory data structures.
 
-This package has revisions, key histories, transactions, leases, client sessions and the state
-machine that combines them. It uses no time, randomness, sockets or files.
+This package implements revisions, key histories, transactions, leases, client sessions and the
+state machine that combines them. It uses no clock, randomness, sockets or files, so the same
+commands produce the same state on every member.
 """

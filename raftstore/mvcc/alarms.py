@@ -28,14 +28,18 @@ class Alarms:
         return sorted(self._raised)
 
     def check(self, operation: Sequence[Any]) -> None:
-        """Raise Corrupt for any operation, or NoSpace for one that grows the store, if alarmed."""
+        """Reject an operation that an active alarm forbids.
+
+        The alarm `corrupt` raises Corrupt for every operation. The alarm `nospace` raises NoSpace
+        for operations that grow the store.
+        """
         if not self._raised:
             return
         kinds = {alarm.kind for alarm in self._raised}
         if "corrupt" in kinds:
-            raise Corrupt("the members' data differ: replace the member that is wrong")
+            raise Corrupt("the members' data differ: replace the corrupt member")
         if "nospace" in kinds and grows(operation):
-            raise NoSpace("the quota is used up: compact or delete, then clear the alarm")
+            raise NoSpace("the quota is exhausted: compact or delete, then clear the alarm")
 
     def load(self, dumped: Iterable[Any]) -> None:
         self._raised = {alarm(*fields) for fields in dumped}

@@ -47,7 +47,10 @@ class User:
 
 
 class Auth:
-    """A change either increments `revision`, or raises an AuthError and has no effect."""
+    """The users, roles and permissions of the store.
+
+    Each change either increments `revision`, or raises an AuthError and has no effect.
+    """
 
     def __init__(self) -> None:
         self.enabled, self.revision, self.secret = False, 1, b""
@@ -68,7 +71,7 @@ class Auth:
         }
 
     def change(self, action: str, *arguments: Any) -> None:
-        """Apply one change. Raises AuthError or InvalidRequest."""
+        """Apply one change to the users or roles. Raises AuthError or InvalidRequest."""
         self.check_form(action, arguments)
         self._changes[action][0](*arguments)
         self.revision += 1
@@ -87,17 +90,20 @@ class Auth:
         """Raise AuthError unless `user` has all the required permissions.
 
         `revision` is the auth revision of the user's token. It is 0 without a token, and negative
-        for a user from a certificate. As in etcd, a certificate without a CN is an unknown user.
+        for a user authenticated by a certificate. As in etcd, a certificate without a CN is treated
+        as an unknown user.
         """
         if not self.enabled:
             return
         if revision > 0 and not self._is_current(user, revision):
-            raise InvalidAuthToken("the user is gone or has another password: authenticate again")
+            raise InvalidAuthToken(
+                "the user was deleted or the password changed: authenticate again"
+            )
         if not user and not revision:
-            raise UserEmpty("the request names no user")
+            raise UserEmpty("the request has no user name")
         granted = self._permissions(user)
         if granted is not None and not all(covers(granted, need) for need in needs):
-            raise PermissionDenied("the user's roles do not permit this")
+            raise PermissionDenied("the user's roles do not permit this operation")
 
     def _is_current(self, user: str, revision: int) -> bool:
         """Return whether a token from `revision` is still valid. Role changes do not affect it."""
@@ -108,13 +114,13 @@ class Auth:
             return
         self.check(user, revision if user else 0, ())
         if self._permissions(user) is not None:
-            raise PermissionDenied("only root may do this")
+            raise PermissionDenied("this operation requires the root role")
 
     def _permissions(self, user: str) -> list[Permission] | None:
         """Return the permissions of the user's roles, or None if the user may do everything."""
         found = self._users.get(user)
         if found is None:
-            raise PermissionDenied("there is no such user")
+            raise PermissionDenied("the user does not exist")
         if ROOT in found.roles:
             return None
         return [p for role in found.roles for p in self._roles.get(role, {}).values()]
@@ -131,7 +137,7 @@ class Auth:
     def user(self, name: str) -> User:
         """Return a user. Raises UserNotFound."""
         if name not in self._users:
-            raise UserNotFound(f"there is no user {name!r}")
+            raise UserNotFound(f"user {name!r} does not exist")
         return self._users[name]
 
     def roles(self) -> list[str]:
@@ -146,7 +152,7 @@ class Auth:
 
     def _role(self, name: str) -> dict[tuple[bytes, bytes], Permission]:
         if name not in self._roles:
-            raise RoleNotFound(f"there is no role {name!r}")
+            raise RoleNotFound(f"role {name!r} does not exist")
         return self._roles[name]
 
     # ---- changes
@@ -154,7 +160,7 @@ class Auth:
     def _enable(self, secret: bytes) -> None:
         root = self._users.get(ROOT)
         if root is None:
-            raise RootUserMissing("there is no user root")
+            raise RootUserMissing("the user root does not exist")
         if ROOT not in root.roles:
             raise RootRoleMissing("the user root does not have the role root")
         self.enabled, self.secret = True, self.secret or secret
@@ -164,13 +170,13 @@ class Auth:
 
     def _keep_root(self, name: str) -> None:
         if self.enabled and name == ROOT:
-            raise InvalidAuthManagement("root stays while authentication is required")
+            raise InvalidAuthManagement("cannot remove root while authentication is enabled")
 
     def _user_add(self, name: str, password: bytes) -> None:
         if not name:
-            raise UserEmpty("a user needs a name")
+            raise UserEmpty("the user name is empty")
         if name in self._users:
-            raise UserExists(f"there is a user {name!r}")
+            raise UserExists(f"user {name!r} already exists")
         self._users[name] = User(password, since=self.revision + 1)
 
     def _user_delete(self, name: str) -> None:
@@ -198,9 +204,9 @@ class Auth:
 
     def _role_add(self, name: str) -> None:
         if not name:
-            raise RoleEmpty("a role needs a name")
+            raise RoleEmpty("the role name is empty")
         if name in self._roles:
-            raise RoleExists(f"there is a role {name!r}")
+            raise RoleExists(f"role {name!r} already exists")
         self._roles[name] = {}
 
     def _role_delete(self, name: str) -> None:
@@ -212,7 +218,7 @@ class Auth:
 
     def _role_grant(self, name: str, kind: str, key: bytes, range_end: bytes) -> None:
         if kind not in PERMISSION_KINDS:
-            raise InvalidRequest(f"unknown kind of permission {kind!r}")
+            raise InvalidRequest(f"unknown permission type {kind!r}")
         self._role(name)[key, range_end] = Permission(kind, key, range_end)  # type: ignore[arg-type]
 
     def _role_revoke(self, name: str, key: bytes, range_end: bytes) -> None:

@@ -1,7 +1,7 @@
 """Compresses the values of superseded versions, which are rarely read, in shared blocks.
 
-Versions of similar objects differ in a few bytes, so a block is a fraction of their size. This
-exists only in memory: responses, snapshots, hashes and the quota see the original values.
+Versions of similar objects differ in only a few bytes, so they compress well together. Compression
+applies only in memory: responses, snapshots, hashes and the quota use the original values.
 """
 
 from __future__ import annotations
@@ -74,7 +74,10 @@ class Compressor:
         return self._size_bytes >= RECENT_BYTES + BLOCK_BYTES
 
     def compress(self) -> Iterator[KeyValue]:
-        """Yield the replacements of some records. Incompressible records are left as they are."""
+        """Compress the oldest queued records, and yield their compressed replacements.
+
+        Incompressible records are skipped.
+        """
         for _ in range(BLOCKS_PER_REVISION):
             if not self.is_due:
                 return

@@ -11,9 +11,10 @@ Records = tuple[KeyValue, ...]
 
 
 class History:
-    """Records by main revision; the position in a tuple is the record's sub-revision.
+    """The retained records, indexed by main revision.
 
-    Tuples are replaced, never changed, so a copy of the outer dict is a consistent snapshot.
+    Each revision is a tuple in which a record's position is its sub-revision. The tuples are
+    immutable, so a shallow copy of the index is a consistent snapshot.
     """
 
     def __init__(self) -> None:
@@ -29,14 +30,14 @@ class History:
         return self._by_revision.get(revision, ())
 
     def replace(self, record: KeyValue) -> None:
-        """Replace a record by another form of the same version."""
+        """Replace a stored record with an equivalent record, such as its compressed form."""
         key, version, revision = record.key, record.version, record.mod_revision
         self._by_revision[revision] = tuple(
             [record if r.key == key and r.version == version else r for r in self.at(revision)]
         )
 
     def forget(self, records: Sequence[KeyValue]) -> None:
-        """Remove records. Each revision is rebuilt once, however many records it loses."""
+        """Remove records, rebuilding each affected revision only once."""
         self.size_bytes -= sum(map(record_size_bytes, records))
         forgotten = set(map(id, records))
         for revision in {record.mod_revision for record in records}:

@@ -21,7 +21,9 @@ _REVISION = attrgetter("mod_revision")
 
 
 class KeyIndex:
-    """Sorted keys with their current version (`live`) and all retained versions."""
+    """A sorted index of keys, with the current version (`live`) and the retained versions of
+    each.
+    """
 
     def __init__(self) -> None:
         self._live = SortedDict()
@@ -49,7 +51,7 @@ class KeyIndex:
             live[key] = record
 
     def replace(self, record: KeyValue) -> None:
-        """Replace a superseded record by another form of the same version."""
+        """Replace a superseded record with an equivalent record, such as its compressed form."""
         history = self._histories[record.key]
         history[bisect_right(history, record.mod_revision, key=_REVISION) - 1] = record
 
@@ -81,11 +83,13 @@ class KeyIndex:
                 yield found
 
     def known(self, key: bytes, range_end: bytes, limit: int) -> list[bytes]:
-        """Return the first keys of the range that have any kept version."""
+        """Return the first `limit` keys in the range that have at least one retained version."""
         return [*islice(self._known(key, range_end), limit)]
 
     def has_more_than(self, limit: int, key: bytes, range_end: bytes) -> bool:
-        """Check in O(log n) whether more than `limit` keys of the range have a kept version."""
+        """Return whether more than `limit` keys in the range have a retained version, in O(log
+        n).
+        """
         known = self._histories
         if not range_end or len(known) <= limit:
             return False

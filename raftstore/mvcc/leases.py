@@ -1,4 +1,4 @@
-"""Leases and the keys attached to them. `raftstore.lease` decides when one expires."""
+"""Leases and the keys attached to them. Expiry is handled by `raftstore.lease`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_LEASE_ID = 2**63 - 1
 
 
 class LeaseTable:
-    """The leases by ID. The table is also a collection of the existing IDs."""
+    """The table of leases. It can be used as a collection of lease IDs."""
 
     def __init__(self) -> None:
         self._ttls_s: dict[int, int] = {}
@@ -41,11 +41,14 @@ class LeaseTable:
         return sorted(self._keys.get(lease_id, ()))
 
     def grant(self, ttl_s: int, lease_id: int) -> int:
-        """Add a lease and return its ID. ID 0 selects the next free one. Raises InvalidRequest."""
+        """Add a lease and return its ID.
+
+        If `lease_id` is 0, use the next free ID. Raises InvalidRequest.
+        """
         if ttl_s > MAX_TTL_S:
-            raise LeaseTtlTooLarge(f"a lease lives at most {MAX_TTL_S} s")
+            raise LeaseTtlTooLarge(f"the lease TTL exceeds the maximum of {MAX_TTL_S} s")
         if ttl_s <= 0 or not 0 <= lease_id <= MAX_LEASE_ID:
-            raise InvalidRequest("lease id or time to live out of range")
+            raise InvalidRequest("the lease ID or TTL is out of range")
         if lease_id in self._ttls_s:
             raise LeaseExists(f"lease {lease_id} already exists")
         lease_id = lease_id or self._free_id()
@@ -63,7 +66,7 @@ class LeaseTable:
         self._keys.pop(lease_id, None)
 
     def follow(self, events: Iterable[Event]) -> None:
-        """Update the keys of leases from the events of a revision."""
+        """Attach keys to leases and detach them, according to the events of one revision."""
         for event in events:
             previous = event.prev_kv
             if previous is not None and previous.lease:
@@ -72,13 +75,17 @@ class LeaseTable:
                 self._keys.setdefault(event.kv.lease, set()).add(event.kv.key)
 
     def dump(self) -> list[Any]:
-        """Return `[next id, [[id, ttl], ...]]` for a snapshot. The attachments follow from the
-        keys.
+        """Return `[next id, [[id, ttl], ...]]` for a snapshot.
+
+        Attached keys are omitted, because `load` rebuilds them from the store's records.
         """
         return [self._next_id, [list(item) for item in self._ttls_s.items()]]
 
     def load(self, dumped: list[Any], attached: Iterable[tuple[bytes, int]]) -> None:
-        """Invert `dump`. `attached` has (key, lease) for every key with a lease."""
+        """Restore the table from the result of `dump`.
+
+        `attached` lists all (key, lease ID) pairs.
+        """
         self._next_id, ttls = dumped
         self._ttls_s = {lease_id: ttl_s for lease_id, ttl_s in ttls}
         self._keys = {}

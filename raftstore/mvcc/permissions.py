@@ -20,7 +20,10 @@ class RequiredAccess(NamedTuple):
 
 
 def needs(op: Op, lease_keys: Callable[[int], Iterable[bytes]]) -> Iterator[RequiredAccess]:
-    """Yield the required permissions. A put with a lease also needs the lease's other keys."""
+    """Yield the permissions that an operation requires.
+
+    A put with a lease also requires write access to the keys already attached to that lease.
+    """
     if isinstance(op, Range):
         yield RequiredAccess("read", op.key, op.range_end)
     elif isinstance(op, Delete):

@@ -26,7 +26,10 @@ def grows(operation: Sequence[Any]) -> bool:
 
 
 def check(operation: Sequence[Any]) -> None:
-    """Raise InvalidRequest, before replication, for a write that every member would reject."""
+    """Validate a write before replication.
+
+    Raises InvalidRequest if every member would reject it.
+    """
     kind = operation[0] if operation else None
     if kind == Kind.AS_USER:
         check(_inner(operation))
@@ -62,7 +65,7 @@ def check_question(operation: Sequence[Any]) -> None:
 def _inner(operation: Sequence[Any]) -> Sequence[Any]:
     inner = _check_fields(operation)[3]
     if not inner or inner[0] == Kind.AS_USER:
-        raise InvalidRequest("malformed request of a user")
+        raise InvalidRequest("malformed request: AS_USER must wrap another operation")
     found: Sequence[Any] = inner
     return found
 

@@ -1,11 +1,11 @@
-"""Exactly-once writes: remembers the responses to each client's recent requests.
+"""Makes writes exactly-once by recording the responses to each client's recent requests.
 
-A client opens a session and numbers its writes. Each write includes the lowest number whose
-response the client still lacks, and all lower numbers are `acknowledged`. A retry gets the recorded
-response and is not executed again (Ongaro's thesis, section 6.3).
+A client opens a session and gives each write a sequence number. Each write also contains the lowest
+sequence number for which the client has no response, which acknowledges all lower numbers. A retry
+gets the recorded response and is not executed again (Ongaro's thesis, section 6.3).
 
-The numbers of sessions and of responses are bounded. A retry whose response was evicted fails with
-SessionExpired.
+Only a limited number of sessions and responses are kept. A retry whose response was evicted fails
+with SessionExpired.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ MAX_ANSWERS = 4096
 
 
 class Session:
-    """The recorded responses by sequence number, from `floor` upwards."""
+    """A client session, with the recorded response for each sequence number from `floor`
+    upwards.
+    """
 
     __slots__ = ("answers", "floor")
 
@@ -57,8 +59,8 @@ class Sessions:
         return len(self._sessions)
 
     def open(self, client: int) -> None:
-        """Open a session idempotently, and evict the least recently used one if there are too
-        many.
+        """Open a session if it does not exist, evicting the least recently used session if
+        necessary.
         """
         self._sessions[client] = self._sessions.pop(client, Session())
         if len(self._sessions) > MAX_SESSIONS:

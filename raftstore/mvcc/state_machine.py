@@ -38,7 +38,7 @@ NO_CLIENT = 0
 
 
 class Request(NamedTuple):
-    """One operation of a batch. `sessions` explains the numbers."""
+    """One client operation in a batch. See the module `sessions` for its sequence numbers."""
 
     client: int
     sequence: int
@@ -48,7 +48,10 @@ class Request(NamedTuple):
 
 
 class Machine:
-    """The store, leases, sessions, alarms and users. Each write calls `on_revision`."""
+    """The state machine, which holds the keys, leases, sessions, alarms and users.
+
+    `on_revision` is called for each new revision.
+    """
 
     def __init__(self, on_revision: Callable[[int, Sequence[Event]], None]) -> None:
         self.store = MvccStore()
@@ -119,8 +122,9 @@ class Machine:
         return execute(operation)
 
     def _permitted(self, operation: Sequence[Any]) -> Sequence[Any]:
-        """Unwrap an operation that names a user. Raises AuthError if the user may not execute
-        it.
+        """Check the permissions of an AS_USER operation, and return the operation that it wraps.
+
+        Raises AuthError if the user may not execute the operation.
         """
         _, user, revision, inner = operation
         kind = inner[0]
@@ -204,7 +208,7 @@ class Machine:
             return [auth.enabled, auth.revision, auth.secret]
         answers = {"status": auth.status, "users": auth.users(), "roles": auth.roles()}
         if what not in answers:
-            raise InvalidRequest(f"unknown question about users: {what}")
+            raise InvalidRequest(f"unknown auth query: {what}")
         return answers[what]
 
     def _revoke(self, operation: Sequence[Any]) -> int:

@@ -55,10 +55,11 @@ class MvccStore:
                 self.history.replace(record)
 
     def range(self, request: Range, *, committed: bool = False) -> RangeResult:
-        """Read a range at the current or an earlier revision. Raises Compacted, FutureRevision.
+        """Read a range at the current or an earlier revision. Raises Compacted or
+        FutureRevision.
 
-        `committed` means that a running transaction has written, and that a read at an explicit
-        revision must not see those writes.
+        Set `committed` if the running transaction has already written. A read at an explicit
+        revision then excludes those writes.
         """
         self.check_readable(request.revision)
         if not request.revision or (request.revision == self.revision and not committed):
@@ -74,10 +75,11 @@ class MvccStore:
         return self.keys.has_more_than(SCAN_KEYS, request.key, request.range_end)
 
     def scan(self, request: Range) -> Generator[None, None, RangeResult]:
-        """Compute `range` as of the first step, and yield between steps while writes continue.
+        """Compute the result of `range` incrementally, yielding between steps so that writes can
+        run.
 
-        A read of the current revision starts again if that revision is compacted meanwhile.
-        Raises Compacted, FutureRevision.
+        The result reflects the state at the first step. A read of the current revision restarts if
+        that revision is compacted during the scan. Raises Compacted or FutureRevision.
         """
         needs_all = selection.needs_all(request)
         limit = None if needs_all or not request.limit else request.limit
@@ -171,7 +173,9 @@ class MvccStore:
         self.history.forget([r for key in changed for r in self.keys.compact(key, revision)])
 
     def cut(self) -> Iterator[Records]:
-        """Return the current records of each revision, in order."""
+        """Return a consistent snapshot of the retained records, grouped by revision and in
+        order.
+        """
         return self.history.cut()
 
     @classmethod

@@ -119,7 +119,10 @@ Writes = tuple[set[bytes], list[Delete]]
 
 
 def _check_nested(txn: Txn) -> Writes:
-    """Check both branches, and return their combined writes. The branches may conflict."""
+    """Validate both branches of a transaction, and return their combined writes.
+
+    The two branches may write the same key, because only one of them runs.
+    """
     for compare in txn.compare:
         _check_compare(compare)
     puts, deletes = _check_branch(txn.success)
@@ -181,7 +184,10 @@ def in_range(key: bytes, start: bytes, range_end: bytes) -> bool:
 
 
 def plan(store: MvccStore, txn: Txn, leases: Collection[int]) -> Plan:
-    """Evaluate all comparisons on the current state. Raises every error that the branch would."""
+    """Evaluate all comparisons against the current state, and return the operations to execute.
+
+    Any error that executing those operations would cause is raised here.
+    """
     succeeded = all(_holds(store, compare) for compare in txn.compare)
     operations: list[Range | Put | Delete | Plan] = []
     for op in txn.success if succeeded else txn.failure:
@@ -200,7 +206,7 @@ def _check_put(store: MvccStore, put: Put, leases: Collection[int]) -> None:
     if put.lease and put.lease not in leases:
         raise LeaseNotFound(f"lease {put.lease} does not exist")
     if (put.ignore_value or put.ignore_lease) and store.keys.get(put.key) is None:
-        raise KeyNotFound("there is nothing to keep: the key does not exist")
+        raise KeyNotFound("cannot keep the value or lease: the key does not exist")
 
 
 _MISSING = KeyValue(b"", b"", 0, 0, 0)
@@ -254,7 +260,9 @@ class Transaction:
 
     @property
     def _so_far(self) -> int:
-        """Return the revision for an operation's result: the new one once something was written."""
+        """Return the revision to report, which is the new revision once the transaction has
+        written.
+        """
         return self._revision if self.events else self._store.revision
 
     def _execute(self, op: Range | Put | Delete | Plan) -> Result:

@@ -1,4 +1,5 @@
 """Replication: PySyncObj with our overrides, the write-ahead log, snapshots and peer links.
 
-Start at `engine`. The meaning of the commands is in `mvcc`, and their clients are in `member`.
+Start reading at `engine`. This package treats commands as opaque: `mvcc` executes them, and
+`member` serves the clients that send them.
 """

@@ -1,4 +1,7 @@
-"""The membership configurations in a log. One applies as soon as it is appended (thesis 4.1)."""
+"""Tracks the membership configurations in the Raft log.
+
+A configuration takes effect as soon as it is appended (Ongaro's thesis, section 4.1).
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,9 @@ CONFIGURATION = b"\x02"
 
 
 class Configurations:
-    """The configurations, oldest first. The first is the snapshot's or the initial one."""
+    """The known configurations, oldest first, starting with the snapshot's or initial
+    configuration.
+    """
 
     def __init__(self, index: int, base: Configuration, entries: Iterable[Entry]) -> None:
         self._known = [(index, base)]

@@ -1,7 +1,7 @@
-"""The rules of Raft that we add to PySyncObj's, as pure functions.
+"""The Raft rules that we implement in addition to PySyncObj, as pure functions.
 
-Sections are those of "In Search of an Understandable Consensus Algorithm (Extended Version)" or,
-with "thesis", of Ongaro's thesis.
+Section numbers refer to "In Search of an Understandable Consensus Algorithm (Extended Version)".
+Those marked "thesis" refer to Ongaro's thesis.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Entry = tuple[bytes, int, int]
 
 
 class Log(Protocol):
-    """The part of a log that the rules read. `first_index` is the oldest with a known term."""
+    """A read-only view of the Raft log. `first_index` is the oldest index whose term is known."""
 
     @property
     def first_index(self) -> int: ...
@@ -26,11 +26,14 @@ class Log(Protocol):
 
 
 class SafetyViolation(BaseException):
-    """The member has observed a state that Raft proves impossible, and must stop."""
+    """The member has observed a state that violates a Raft safety property, and must stop."""
 
 
 class Position(NamedTuple):
-    """The last entry of a log. Positions are ordered by how up to date they are (section 5.4.1)."""
+    """The term and index of a log's last entry.
+
+    The greater position belongs to the more up-to-date log (Raft paper, section 5.4.1).
+    """
 
     term: int
     index: int  # type: ignore[assignment]  # Raft's name; tuple.index is not used
@@ -39,10 +42,11 @@ class Position(NamedTuple):
 def skip_present(
     log: Log, commit_index: int, previous: Position, entries: Sequence[Entry]
 ) -> tuple[Position, Sequence[Entry]]:
-    """Move the start of an append past the entries that the log already has (section 5.3).
+    """Drop the leading entries of an AppendEntries request that the log already has (section
+    5.3).
 
-    An append that does not match the log is returned unchanged. Raises SafetyViolation if the
-    leader's log differs from a committed entry.
+    A request that does not match the log is returned unchanged. Raises SafetyViolation if the
+    leader's log conflicts with a committed entry.
     """
     first, last = log.first_index, log.last_index
     if previous.index < first:  # A snapshot covers these entries, so they are committed.
@@ -77,7 +81,7 @@ def before_conflicting_term(log: Log, commit_index: int, index: int) -> int:
 def grants_pre_vote(
     current_term: int, term: int, own: Position, theirs: Position, leader_is_alive: bool
 ) -> bool:
-    """Return whether an election for `term` could win this vote (thesis section 9.6)."""
+    """Return whether this member would vote for the candidate in `term` (thesis section 9.6)."""
     return term > current_term and theirs >= own and not leader_is_alive
 
 

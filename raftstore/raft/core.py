@@ -1,7 +1,7 @@
-"""`Raft`: one member's consensus, without I/O.
+"""The consensus logic of one member, without I/O.
 
-PySyncObj runs the protocol (see `engine`). This class adds proposals with a definite outcome,
-membership changes with learners, and leadership transfer with a time limit.
+PySyncObj runs the protocol (see `engine`). The class `Raft` adds proposals that always report an
+outcome, membership changes with learners, and leadership transfer with a timeout.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class _Transfer:
 
 
 class Raft(FlowControl):
-    """Takes the arguments of `engine.Engine`."""
+    """The Raft state of one member. The constructor takes the same arguments as `engine.Engine`."""
 
     def __init__(self, *arguments: Any) -> None:
         self._proposals: dict[int, Callback] = {}
@@ -54,7 +54,7 @@ class Raft(FlowControl):
 
     @property
     def configuration(self) -> Configuration:
-        """The configuration in force, committed or not."""
+        """The current membership configuration, which may not be committed yet."""
         return self._journal.configurations.current
 
     @property
@@ -76,7 +76,9 @@ class Raft(FlowControl):
 
     @property
     def has_committed_in_term(self) -> bool:
-        """Whether this member leads and has applied every committed entry of earlier terms."""
+        """Whether this member is the leader and has applied every committed entry of earlier
+        terms.
+        """
         return self.is_leader and self.applied_index >= self.noop_index
 
     @property
@@ -93,7 +95,10 @@ class Raft(FlowControl):
 
     @property
     def needs_tick(self) -> bool:
-        """Whether `doTick` has anything to do. Most turns that only serve reads do not."""
+        """Whether `doTick` has work to do.
+
+        Event loop iterations that only serve reads rarely need it.
+        """
         if self.commit_index > self.applied_index or self._clock.now() >= self.due_s():
             return True
         if not self.is_leader:
@@ -135,7 +140,9 @@ class Raft(FlowControl):
         super()._on_append(peer, message)
 
     def installed(self, position: Position, configuration: Configuration) -> None:
-        """Continue after a snapshot that the driver has restored (section 7)."""
+        """Reset the log and indexes after the driver has installed a snapshot (Raft paper, section
+        7).
+        """
         self._journal.restart_at(position.index, position.term, configuration)
         self.commit_index = self.applied_index = position.index
 
@@ -167,10 +174,11 @@ class Raft(FlowControl):
     # ---- Leadership transfer (thesis 3.10)
 
     def transfer_leadership(self, target: str, done: Callable[[bool], None]) -> None:
-        """Transfer leadership to `target`, and reject writes meanwhile.
+        """Transfer leadership to `target`, and reject writes during the transfer.
 
-        Calls `done(True)` once the target leads. Calls `done(False)` after an election timeout,
-        if another member wins, or if this member is not the leader. Cancels an earlier transfer.
+        Calls `done(True)` once the target is the leader. Calls `done(False)` after an election
+        timeout, if another member wins, or if this member is not the leader. Any earlier transfer
+        is cancelled.
         """
         self._end_transfer(None)
         if target not in self._flows:
@@ -188,7 +196,10 @@ class Raft(FlowControl):
         return max(sorted(alive), key=self.match_index, default=None)
 
     def _hand_over(self, transfer: _Transfer) -> None:
-        """Ask the target to take over once all entries are applied. Repeat at each heartbeat."""
+        """Ask the transfer target to start an election once all entries are applied.
+
+        The request is repeated at each heartbeat.
+        """
         now_s = self._clock.now()
         is_idle = self.is_leader and self.applied_index == self._wal.last_index
         if now_s >= transfer.deadline_s:
@@ -212,15 +223,15 @@ class Raft(FlowControl):
     def change_members(
         self, change: Callable[[Configuration], Configuration], callback: Callback
     ) -> None:
-        """Replicate the configuration that `change` returns. It is in force at once.
+        """Replicate the configuration that `change` returns, which takes effect immediately.
 
         Raises StoreError if another change is in progress, if this member has not committed an
         entry as leader, or if too few voters would be alive.
         """
         if not self.has_committed_in_term or self._transfer is not None:
-            raise UnhealthyCluster("this member does not lead, or leadership is changing")
+            raise UnhealthyCluster("this member is not the leader, or leadership is changing")
         if not self.can_change:
-            raise UnhealthyCluster("another change of the members is under way")
+            raise UnhealthyCluster("another membership change is in progress")
         after = change(self.configuration)
         check_change(self.configuration, after, self._alive(), self.matches, self.commit_index)
         self._propose(CONFIGURATION + after.pack(), callback)
@@ -230,7 +241,10 @@ class Raft(FlowControl):
         self._driver.configuration_changed()
 
     def _update_peers(self) -> None:
-        """Pass the members to the library. A leader keeps removed ones until `_finish_change`."""
+        """Update PySyncObj's set of peers from the current configuration.
+
+        A leader keeps replicating to removed members until `_finish_change` runs.
+        """
         followers = dict.fromkeys([*self.members, *self._flows])
         followers.pop(self._name, None)
         self.set_peers(self.voters, [peer for peer in followers if peer not in self.voters])

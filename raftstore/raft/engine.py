@@ -1,11 +1,12 @@
-"""Connects PySyncObj to our log, links and state machine. It makes no Raft decisions.
+"""Adapts PySyncObj to our log, peer links and state machine, without making Raft decisions.
 
 The library runs the election timer, requests and grants votes, becomes leader, sends and accepts
 entries, advances the commit index, checks its quorum and transfers leadership. This module
-translates its messages to and from our wire format, and is the only one that uses its private
-names. The methods under "Hooks" behave as the library does until a subclass extends them:
+translates the library's messages to and from our wire format, and is the only module that uses the
+library's private names. The methods under "Hooks" keep the library's behaviour unless a subclass
+overrides them. The inheritance chain is:
 
-    Engine -> overrides.Guarded -> prevote.PreVote -> replication.FlowControl -> core.Raft
+Engine -> overrides.Guarded -> prevote.PreVote -> replication.FlowControl -> core.Raft
 """
 
 from __future__ import annotations
@@ -39,7 +40,9 @@ _TICK_S = 1e-6
 
 
 class _Node(int, Node):  # type: ignore[misc]
-    """Hashes as a small number, so that the order of the library's sets is the same in each run."""
+    """A PySyncObj node with a deterministic hash, so that sets iterate in the same order in every
+    run.
+    """
 
 
 class _Transport(Transport):  # type: ignore[misc]
@@ -49,7 +52,11 @@ class _Transport(Transport):  # type: ignore[misc]
 
 
 class Engine(library.SyncObj):  # type: ignore[misc]
-    """One member. Call `receive` for each message, and `doTick` after them and at `due_s()`."""
+    """The PySyncObj instance of one member.
+
+    Call `receive` for each incoming message. Call `doTick` after each batch of messages, and when
+    the time `due_s()` is reached.
+    """
 
     _SyncObj__raftLeader: _Node | None
     _SyncObj__newAppendEntriesTime: float
@@ -65,7 +72,11 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         randomness: Randomness,
         driver: RaftDriver,
     ) -> None:
-        """`configuration` is the one as of `applied`. The log may contain newer ones."""
+        """Create the engine.
+
+        `configuration` is the membership at the log position `applied`. The log may contain newer
+        configurations.
+        """
         self._name, self._wal, self._driver = name, wal, driver
         self._timing, self._clock, self._randomness = timing, clock, randomness
         self._journal = WalJournal(wal, applied.index, configuration, self.configuration_changed)
@@ -87,7 +98,11 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         self.commit_index = self.applied_index = max(applied.index, min(1, wal.first_index))
 
     def __dir__(self) -> Iterable[str]:
-        """List nothing, or the constructor evaluates each property to find replicated methods."""
+        """Return no attributes.
+
+        Otherwise PySyncObj's constructor would evaluate every property while it looks for
+        replicated methods.
+        """
         return ()
 
     def _node(self, name: str) -> _Node:
@@ -98,7 +113,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return node
 
     def _enter(self) -> None:
-        """Give the library this member's time and randomness for the call that follows."""
+        """Point PySyncObj at this member's clock and random generator before calling into it."""
         current = library.current
         current.now_s, current.randomness = self._clock.now(), self._randomness
 
@@ -140,13 +155,13 @@ class Engine(library.SyncObj):  # type: ignore[misc]
 
     @property
     def noop_index(self) -> int:
-        """The index of the entry with which this leader began its term."""
+        """The index of the no-op entry that this leader appended at the start of its term."""
         index: int = self._SyncObj__noopIDx
         return index
 
     @property
     def is_taking_over(self) -> bool:
-        """Whether the leader has asked this member to start an election at once."""
+        """Whether the leader has asked this member to start an election immediately."""
         return bool(self._SyncObj__transferInProgress)
 
     @property
@@ -174,10 +189,12 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return float(self._SyncObj__lastResponseTime[self._nodes[peer]])
 
     def set_peers(self, voters: Collection[str], observers: Collection[str]) -> None:
-        """Set the members that count in quorums, and those that only receive the log.
+        """Set the voters, which count towards a quorum, and the observers, which only receive the
+        log.
 
-        The library always counts its own member. If that member is not a voter, a voter that
-        never responds is added: 1 + k > (n + 2) / 2 holds exactly when k > n / 2.
+        PySyncObj always counts the local member as a voter. If the local member is not a voter, a
+        dummy voter that never responds is added to compensate. With n voters and k responses, 1 + k
+        > (n + 2) / 2 holds exactly when k > n / 2.
         """
         self._enter()
         others = [name for name in voters if name != self._name]
@@ -198,14 +215,16 @@ class Engine(library.SyncObj):  # type: ignore[misc]
             self._SyncObj__lastResponseTime[self._nodes[""]] = -math.inf
 
     def expect_election(self, delay_s: float | None = None) -> None:
-        """Restart the election timer, by default with one of the library's random timeouts."""
+        """Restart the election timer with `delay_s`, or with a random election timeout by
+        default.
+        """
         self._enter()
         if delay_s is None:
             delay_s = self._SyncObj__generateRaftTimeout()
         self._SyncObj__raftElectionDeadline = library.current.now_s + delay_s - _TICK_S
 
     def step_down(self, term: int) -> None:
-        """Become a follower in `term` that knows no leader."""
+        """Become a follower in `term`, with no known leader."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)
         self._SyncObj__raftLeader = None
@@ -229,13 +248,18 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         super()._checkCommandsToApply()
 
     def request_takeover(self, peer: str) -> bool:
-        """Ask a voter to start an election. Return False if its log is not complete yet."""
+        """Ask a voter to start an election.
+
+        Return False if the voter's log is not up to date yet.
+        """
         reasons: list[int] = []
         self.transferLeadership(self._node(peer), lambda _, reason: reasons.append(reason))
         return not reasons[0]
 
     def send_entries_to(self, peers: Iterable[str], *, is_heartbeat: bool) -> None:
-        """Have the library send entries to these peers, until `send` returns False for a peer."""
+        """Make PySyncObj send entries to each of `peers`, until `send` returns False for that
+        peer.
+        """
         heartbeat_s = self._SyncObj__newAppendEntriesTime
         self._SyncObj__connectedNodes = set(map(self._node, peers))
         super()._SyncObj__sendAppendEntries()
@@ -295,11 +319,16 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         self._deliver(peer, {"type": "next_node_idx", **reply})
 
     def heard_from(self, peer: str) -> None:
-        """Count a response of another kind towards the leader's quorum check."""
+        """Record a response from `peer`, so that the leader's quorum check counts the peer as
+        alive.
+        """
         self._SyncObj__lastResponseTime[self._nodes[peer]] = self._clock.now()
 
     def follow_leader(self, peer: str, term: int) -> bool:
-        """Treat a leader's other message as a heartbeat. Return False if its term is outdated."""
+        """Treat a non-append message from the leader as a heartbeat.
+
+        Return False if `term` is stale.
+        """
         self._deliver(peer, {"type": "append_entries", "term": term, "commit_index": 0})
         return term == self.term
 
@@ -343,7 +372,7 @@ class Engine(library.SyncObj):  # type: ignore[misc]
     # ---- Private methods that the library calls
 
     def _checkCommandsToApply(self) -> None:
-        """Do nothing in a tick: `append` has already emptied the library's queue."""
+        """Do nothing, because `append` has already emptied PySyncObj's command queue."""
 
     def _SyncObj__tryLogCompaction(self) -> None:
         """Do nothing: `snapshotter` compacts the log, without pickle or fork."""
@@ -390,11 +419,11 @@ class Engine(library.SyncObj):  # type: ignore[misc]
     # ---- Hooks
 
     def send(self, peer: str, message: Message) -> None:
-        """Send any message but entries."""
+        """Send a message other than AppendEntries to a peer."""
         self._driver.post(peer, message)
 
     def send_append(self, peer: str, message: Message) -> bool:
-        """Send entries. Return whether the library may send more to this peer now."""
+        """Send an AppendEntries message, and return whether more may be sent to this peer now."""
         return self._driver.post(peer, message)
 
     def replicate(self) -> None:
@@ -406,7 +435,9 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return True
 
     def may_truncate(self) -> bool:
-        """Decide whether the append being handled removes the entries after its previous one."""
+        """Decide whether the current AppendEntries request may truncate the log after its previous
+        entry.
+        """
         return True
 
     def retry_after(self, previous: int, proposed: int) -> int:
@@ -414,11 +445,13 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         return proposed
 
     def limit_commit(self, before: int, proposed: int) -> int:
-        """Choose the leader's commit index, given the one that the library has counted."""
+        """Return the leader's new commit index, given the index that PySyncObj proposes."""
         return proposed
 
     def before_apply(self) -> None:
-        """Run in each tick, after the commit index has advanced and before entries are applied."""
+        """Called in each tick, after the commit index has advanced and before entries are
+        applied.
+        """
 
     def execute(self, index: int, command: bytes) -> Any:
         return self._driver.apply(index, command)
@@ -428,10 +461,10 @@ class Engine(library.SyncObj):  # type: ignore[misc]
         callback(*arguments)
 
     def role_changed(self, was_leader: bool) -> None:
-        """Run when this member has become leader, has stepped down or knows another leader."""
+        """Called when this member becomes the leader, steps down or learns of a new leader."""
 
     def configuration_changed(self) -> None:
-        """Run when a configuration entry was appended or truncated."""
+        """Called when a configuration entry is appended or truncated."""
 
 
 def _batch(entries: list[Entry]) -> list[Entry]:

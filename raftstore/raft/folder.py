@@ -28,7 +28,10 @@ JOINED = Position(0, 0)
 
 
 class Identity(NamedTuple):
-    """The owner of a data directory. `incarnation` is random, and is chosen with the directory."""
+    """Identifies the member that owns a data directory.
+
+    `incarnation` is a random number that is chosen when the directory is created.
+    """
 
     cluster: int
     member: int
@@ -44,9 +47,9 @@ class Identity(NamedTuple):
 class BootstrapConfig:
     """The configuration of a new member, which applies only while its directory is empty.
 
-    `founders` maps names to peer addresses. With `joins`, the store already exists and its members
-    assign this member's ID. With `assigned`, a pair (cluster, member), the directory of any other
-    member is set aside.
+    `founders` maps member names to peer addresses. If `joins` is true, the store already exists and
+    its members assign this member's ID. If `assigned` is a (cluster ID, member ID) pair, a
+    directory that belongs to a different member is moved aside.
     """
 
     name: str
@@ -106,10 +109,10 @@ def write(disk: Disk, folder: str, found: Identity) -> None:
 def begin(
     disk: Disk, folder: str, bootstrap: BootstrapConfig, head: Any, incarnation: int
 ) -> Identity | None:
-    """Open or initialize a directory, and return its identity. Raises CorruptLog.
+    """Open or initialize a data directory, and return its identity. Raises CorruptLog.
 
-    None means that the store's members must assign the identity. `head` is the snapshot head of the
-    empty state, and `incarnation` is used if the directory is new.
+    Returns None if the existing members must assign the identity. `head` is the snapshot head of
+    the empty state, and `incarnation` is used if the directory is new.
     """
     disk.make_folder(f"{folder}/{_WAL}")
     disk.sync_folder(folder)
@@ -125,12 +128,15 @@ def begin(
 def _found(
     disk: Disk, folder: str, bootstrap: BootstrapConfig, head: Any, incarnation: int
 ) -> Identity:
-    """Initialize a founder's directory. The identity is written last, and marks it as complete."""
+    """Initialize the data directory of a founding member.
+
+    The identity file is written last, so its presence shows that initialization has finished.
+    """
     if bootstrap.name not in bootstrap.founders:
         founders = ", ".join(bootstrap.founders) or "none"
         raise ValueError(
-            f"{bootstrap.name} is not of the founders ({founders}), and its folder is empty: one "
-            "that joins a store needs `state: existing`"
+            f"{bootstrap.name} is not a founding member ({founders}), and its data directory is "
+            "empty; set `state: existing` to join an existing store"
         )
     _refuse_older(disk, folder)
     snapshot = [bootstrap.configuration().pack(), head]
@@ -142,7 +148,7 @@ def _found(
 
 def _refuse_older(disk: Disk, folder: str) -> None:
     if disk.list(f"{folder}/{_WAL}"):
-        raise CorruptLog(f"{folder}: there is a log, but not whose it is: a file is missing")
+        raise CorruptLog(f"{folder}: the directory has a log, but its identity file is missing")
 
 
 def _assign(disk: Disk, folder: str, cluster: int, member: int, incarnation: int) -> Identity:
@@ -159,7 +165,10 @@ def _assign(disk: Disk, folder: str, cluster: int, member: int, incarnation: int
 
 
 def set_aside(disk: Disk, folder: str, label: str) -> str | None:
-    """Move a directory's content to a sibling, the identity last. Return its path, if any."""
+    """Move a data directory's content to a sibling directory, moving the identity file last.
+
+    Returns the path of the sibling directory if anything was moved.
+    """
     aside = f"{folder}.replaced-{label}"
     moved = False
     for part in (f"/{_WAL}", ""):

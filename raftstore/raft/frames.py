@@ -1,9 +1,9 @@
-"""The frames of the write-ahead log, and the distinction between a torn write and corruption.
+"""Encodes write-ahead log frames, and distinguishes a torn write from corruption.
 
-A frame is a header that ends in its own checksum, a payload and an end mark. A write that a power
-loss interrupts leaves whole sectors unchanged, and the unwritten part of a segment is zeros. A torn
-frame therefore contains a sector of zeros. A complete frame never does, because the end mark is not
-zero and a payload with a long run of zeros is masked.
+A frame consists of a checksummed header, a payload and an end mark. A write that is interrupted by
+a power loss leaves whole sectors unchanged, and the unwritten part of a segment contains only
+zeros. A torn frame therefore contains a sector of zeros. A complete frame never does, because the
+end mark is non-zero and a payload with a long run of zeros is masked.
 
 This is the rule of `isTornEntry` in etcd's `wal/decoder.go`, with exact bounds.
 """
@@ -77,7 +77,9 @@ def is_torn(data: bytes, offset: int) -> bool:
 
 
 def _lacks_sector(data: bytes, start: int, end: int) -> bool:
-    """Return whether the part of `[start, end)` in some sector is all zeros or beyond the file."""
+    """Return whether any sector's share of `[start, end)` is all zeros or past the end of
+    `data`.
+    """
     borders = [start, *range(start - start % SECTOR_BYTES + SECTOR_BYTES, end, SECTOR_BYTES), end]
     return not all(any(data[a:b]) for a, b in pairwise(borders))
 
@@ -121,7 +123,10 @@ def _frame_at(data: bytes, offset: int) -> Frame | None:
 
 
 def _mask(number: int, payload: bytes) -> bytes:
-    """XOR the payload with a pattern without long runs. The function is its own inverse."""
+    """XOR the payload with a pseudo-random pattern to break up long runs of zeros.
+
+    Applying the mask twice restores the payload.
+    """
     pattern = hashlib.blake2b(struct.pack("<Q", number)).digest()
     size = len(payload)
     mask = (pattern * (size // len(pattern) + 1))[:size]

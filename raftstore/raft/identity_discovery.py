@@ -17,7 +17,10 @@ _logger = logging.getLogger(__name__)
 
 
 class IdentityDiscovery:
-    """Sets the identity of a transport. `head` is the snapshot head of the empty state."""
+    """Determines a member's identity and passes it to the peer transport.
+
+    `head` is the snapshot head of the empty state.
+    """
 
     def __init__(
         self,
@@ -34,7 +37,10 @@ class IdentityDiscovery:
         self._failure: OSError | None = None
 
     def open(self) -> None:
-        """Read the identity from the directory, or found the store. Raises CorruptLog, OSError."""
+        """Read the identity from the data directory, or bootstrap a new store.
+
+        Raises CorruptLog or OSError.
+        """
         found = folder.begin(
             self._seams.disk, self._path, self._bootstrap, self._head, self._incarnation
         )
@@ -42,10 +48,10 @@ class IdentityDiscovery:
             self._identify(found)
 
     async def wait(self) -> Identity:
-        """Wait until a member of the store connects and names this member's ID. Raises OSError."""
+        """Wait until an existing member connects and assigns this member's ID. Raises OSError."""
         while self._transport.identity is None:
             _logger.warning(
-                "%s waits for the store's members to call it: has it been added to them?",
+                "%s is waiting for a peer to connect; check that it was added to the store",
                 self._bootstrap.name,
             )
             timer = self._seams.clock.call_later(WAITING_S, self._news.set)
@@ -59,7 +65,7 @@ class IdentityDiscovery:
         return self._transport.identity
 
     def adopt(self, cluster: int, member: int) -> None:
-        """Save the ID that a member of `cluster` has assigned. `wait` raises any disk error."""
+        """Save the ID that a member of `cluster` has assigned. A disk error is raised by `wait`."""
         adopted = Identity(cluster, member, self._incarnation)
         try:
             folder.write(self._seams.disk, self._path, adopted)

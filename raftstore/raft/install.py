@@ -13,7 +13,10 @@ RESEND_S = 2.0
 
 
 class SnapshotSender:
-    """The leader's side. It reads from an open file, so a newer snapshot does not affect it."""
+    """Sends a snapshot from the leader to one follower.
+
+    The file stays open during the transfer, so a newer snapshot does not affect it.
+    """
 
     def __init__(self, disk: Disk, path: str, position: Position, chunk_bytes: int) -> None:
         self.position, self._chunk_bytes = position, chunk_bytes
@@ -46,14 +49,14 @@ class SnapshotSender:
 
 
 class SnapshotReceiver:
-    """The follower's side."""
+    """Receives a snapshot from the leader, chunk by chunk."""
 
     def __init__(self, disk: Disk, folder: str) -> None:
         self._disk, self._folder = disk, folder
         self._incoming: IncomingSnapshot | None = None
 
     def add(self, message: dict[str, Any]) -> Snapshot | None:
-        """Add a chunk. After the last one, return the verified and durable snapshot.
+        """Add a chunk. If it is the last chunk, return the verified and durable snapshot.
 
         Raises CorruptSnapshot, after which the transfer must restart at the first chunk.
         """

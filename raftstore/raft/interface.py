@@ -34,10 +34,10 @@ class Timing:
 
 
 class RaftDriver(Protocol):
-    """Performs the consensus core's I/O on links, disk and state machine: see `RaftNode`."""
+    """Performs network, disk and state machine I/O for the consensus core. See `RaftNode`."""
 
     def post(self, peer: str, message: Message) -> bool:
-        """Send a message if the link has room, and return whether it was sent."""
+        """Send a message unless the link is congested, and return whether it was sent."""
         ...
 
     def apply(self, index: int, command: bytes) -> Any: ...

@@ -16,12 +16,18 @@ class WalJournal:
     def __init__(
         self, wal: Wal, index: int, base: Configuration, on_configuration: Callable[[], None]
     ) -> None:
-        """`base` is the configuration as of `index`. The log may contain newer ones."""
+        """Wrap `wal`.
+
+        `base` is the configuration at `index`; the log may contain newer configurations.
+        """
         self._wal, self._on_configuration = wal, on_configuration
         self.configurations = Configurations(index, base, wal.entries)
 
     def restart_at(self, index: int, term: int, base: Configuration) -> None:
-        """Continue after an installed snapshot. Later entries stay if the log agrees with it."""
+        """Restart the log after a snapshot was installed.
+
+        Entries after `index` are kept if the log's entry at `index` matches the snapshot.
+        """
         if not self._wal.holds(index, term):
             self._wal.reset(index, term)
         self.configurations = Configurations(index, base, self._wal.entries)
@@ -48,7 +54,7 @@ class WalJournal:
         return 1
 
     def setRaftCommitIndex(self, index: int) -> None:
-        """Store nothing: after a restart the commit index is that of the snapshot."""
+        """Do nothing. After a restart, the commit index is taken from the snapshot."""
 
     def getCurrentTerm(self) -> int:
         return self._wal.term
@@ -60,4 +66,4 @@ class WalJournal:
         self._wal.set_state(term, voted_for)
 
     def onOneSecondTimer(self) -> None:
-        """Do nothing: the driver syncs the log in every turn."""
+        """Do nothing, because the driver syncs the log in every event loop iteration."""

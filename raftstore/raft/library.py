@@ -25,10 +25,13 @@ _SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe4"
 
 
 def verify_library(path: str = PATH, version: str = VERSION) -> None:
-    """Reject any PySyncObj but the audited one, because we rely on its private methods."""
+    """Raise ImportError unless PySyncObj is exactly the audited version.
+
+    The check is necessary because we rely on the library's private methods.
+    """
     digest = hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()
     if version != _VERSION or digest != _SHA256:
-        raise ImportError(f"pysyncobj {_VERSION} is needed, unmodified; found {version} ({digest})")
+        raise ImportError(f"expected unmodified pysyncobj {_VERSION}, found {version} ({digest})")
 
 
 class _CurrentMember(threading.local):
@@ -46,11 +49,14 @@ class _CurrentMember(threading.local):
 
 class _NoPoller:
     def poll(self, timeout: float) -> None:
-        """Return at once: the event loop waits for I/O."""
+        """Return immediately, because the asyncio event loop waits for I/O."""
 
 
 class _NoSerializer:
-    """Turns off the library's pickled snapshots. `snapshotter` and `install` do that work."""
+    """A stub that disables PySyncObj's pickled snapshots.
+
+    `snapshotter` and `install` replace them.
+    """
 
     def getTransmissionData(self, node: object) -> None:
         """Return no data: the engine asks its driver to send the snapshot."""

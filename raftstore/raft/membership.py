@@ -1,7 +1,7 @@
-"""Membership configurations, and the rules for changing them safely (thesis chapter 4). Pure.
+"""Membership configurations, and the rules for changing them safely (Ongaro's thesis, ch. 4).
 
-A member's ID belongs to one data directory permanently. Names, addresses and URLs may change, and a
-removed member never returns under its ID.
+A member's ID is permanently tied to one data directory. Names, addresses and URLs may change, but
+the ID of a removed member is never reused.
 """
 
 from __future__ import annotations
@@ -34,12 +34,17 @@ class MemberRemoved(Exception):
 
 
 class FolderLost(Exception):
-    """The other members know this member with another directory, so its votes and log are lost."""
+    """The member's data directory is not the one that its peers know, so its votes and log are
+    lost.
+    """
 
 
 @dataclass(frozen=True)
 class Peer:
-    """A member as the other members know it. `name` is empty until its first start."""
+    """The description of a member that its peers hold.
+
+    `name` is empty until the member first starts.
+    """
 
     peer_addresses: tuple[str, ...]
     name: str = ""
@@ -69,8 +74,9 @@ class Peer:
 class Configuration:
     """The members by ID. Voters form quorums, and learners only receive the log.
 
-    A member that is added as a voter is a learner until it has caught up. A member that starts late
-    or never therefore does not weaken the quorum (the catch-up phase of thesis 4.2.1).
+    A member that is added as a voter remains a learner until it has caught up. As a result, a
+    member that is slow to start, or never starts, does not weaken the quorum (Ongaro's thesis,
+    section 4.2.1).
     """
 
     voters: Mapping[str, Peer]
@@ -113,10 +119,10 @@ class Configuration:
     def adding(self, member: str, peer: Peer, *, learner: bool = True) -> Configuration:
         """Add a member. Raises MemberExists, PeerAddressExists or TooManyLearners."""
         if member in self.members or member in self.removed:
-            raise MemberExists(f"a member with the id {member} is or was there")
+            raise MemberExists(f"a member with the ID {member} exists or was removed")
         self._check_addresses(member, peer.peer_addresses)
         if learner and len(self.learners) - len(self.joining) >= MAX_LEARNERS:
-            raise TooManyLearners("promote or remove the learner that is there first")
+            raise TooManyLearners("promote or remove the existing learner first")
         added = replace(peer, joining=not learner)
         return replace(self, learners={**self.learners, member: added})
 
@@ -124,7 +130,7 @@ class Configuration:
         """Promote a learner. Raises MemberNotFound or MemberNotLearner."""
         self._check_known(member)
         if member in self.voters or member in self.joining:
-            raise MemberNotLearner(f"{self.name_of(member)} is a voter already")
+            raise MemberNotLearner(f"{self.name_of(member)} is already a voter")
         return self.admitting(member)
 
     def admitting(self, member: str) -> Configuration:
@@ -137,7 +143,7 @@ class Configuration:
         """Remove a member. Raises MemberNotFound, or NotEnoughStarted for the last voter."""
         self._check_known(member)
         if [*self.voters] == [member]:
-            raise NotEnoughStarted("the last member that votes cannot be removed")
+            raise NotEnoughStarted("the last voting member cannot be removed")
         removed = (*self.removed, member)[-MAX_REMOVED:]
         return Configuration(
             _without(self.voters, member), _without(self.learners, member), removed
@@ -151,7 +157,11 @@ class Configuration:
         return self._with(member, moved)
 
     def publishing(self, told: Mapping[str, Peer]) -> Configuration:
-        """Adopt the names and client addresses that members announced, but not peer addresses."""
+        """Return a configuration with the names and client addresses that members have
+        announced.
+
+        Peer addresses are left unchanged.
+        """
         after = self
         for member, peer in told.items():
             known = self.members.get(member)
@@ -167,13 +177,13 @@ class Configuration:
 
     def _check_known(self, member: str) -> None:
         if member not in self.members:
-            raise MemberNotFound(f"no member has the id {member}")
+            raise MemberNotFound(f"no member has the ID {member}")
 
     def _check_addresses(self, member: str, addresses: Collection[str]) -> None:
         for other, peer in self.members.items():
             if other != member and set(peer.peer_addresses) & set(addresses):
                 raise PeerAddressExists(
-                    f"{self.name_of(other)} has the address {', '.join(peer.peer_addresses)}"
+                    f"{self.name_of(other)} already uses {', '.join(peer.peer_addresses)}"
                 )
 
 
@@ -215,15 +225,15 @@ def _check_quorum(after: Configuration, alive: Collection[str]) -> None:
         raise NotEnoughStarted(f"only {started} of {len(after.voters)} voters have started")
     if not consensus.is_quorum(alive, [*after.voters]):
         raise UnhealthyCluster(
-            f"only {len(set(alive) & set(after.voters))} of the {len(after.voters)} members that "
-            "would vote respond: start the others first"
+            f"only {len(set(alive) & set(after.voters))} of the {len(after.voters)} resulting "
+            "voters respond: start the others first"
         )
 
 
 def _check_ready(name: str, match_index: int, commit_index: int) -> None:
     """Raise LearnerNotReady unless a learner has 90 % of the committed entries, as in etcd."""
     if match_index * 10 < commit_index * 9:
-        raise LearnerNotReady(f"{name} has {match_index} of {commit_index} entries")
+        raise LearnerNotReady(f"{name} has replicated only {match_index} of {commit_index} entries")
 
 
 def _without(members: Mapping[str, Peer], member: str) -> dict[str, Peer]:

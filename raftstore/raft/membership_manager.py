@@ -25,7 +25,10 @@ _logger = logging.getLogger(__name__)
 
 
 class MembershipManager:
-    """`turn` does the work after each tick. The other methods only record what is due."""
+    """Serializes membership changes.
+
+    The other methods only record pending work, which `turn` performs after each Raft tick.
+    """
 
     def __init__(self, transport: PeerTransport, key: str) -> None:
         self._transport, self._key = transport, key
@@ -42,7 +45,7 @@ class MembershipManager:
         Raises Unavailable if too many changes are queued.
         """
         if len(self._waiting) >= MAX_WAITING:
-            raise Unavailable("too many changes of the members are under way")
+            raise Unavailable("too many membership changes are queued")
         self._waiting.append((change, callback))
 
     def abandon(self) -> None:
@@ -61,7 +64,9 @@ class MembershipManager:
         self._relink = self._unpublished = True
 
     def introduced(self) -> None:
-        """Record that a member has introduced itself, or that there is a new leader."""
+        """Record that a peer has announced its name and addresses, or that the leader has
+        changed.
+        """
         self._unpublished = True
 
     def turn(self, raft: Raft) -> None:
@@ -99,7 +104,11 @@ class MembershipManager:
                 raft.change_members(lambda _: admitted, lambda outcome, result: None)
 
     def _follow(self, raft: Raft) -> None:
-        """Connect to new members at once; disconnect from removed ones once that is committed."""
+        """Update the peer links after a configuration change.
+
+        New members are connected immediately. Removed members are disconnected once their removal
+        is committed.
+        """
         self._relink = False
         self._joining = raft.configuration.joining
         committed = raft.configuration_at(raft.applied_index)

@@ -54,7 +54,11 @@ REPLACE = "Nothing was changed. Next step: raykube store replace-member"
 
 
 class RaftNode:
-    """Replicates commands. `me` is announced to the peers, which connect to `listen`."""
+    """Runs Raft for one member.
+
+    `me` is the description that is announced to the peers, and `listen` is the address on which the
+    member accepts their connections.
+    """
 
     def __init__(
         self,
@@ -165,7 +169,7 @@ class RaftNode:
         await ended.wait()
         if not moved:
             to = self.raft.configuration.name_of(successor)
-            _logger.warning("%s could not hand over to %s", self._name, to)
+            _logger.warning("%s failed to transfer leadership to %s", self._name, to)
 
     async def stop(self) -> None:
         if not self._running:
@@ -183,7 +187,7 @@ class RaftNode:
         self.wal.close()
 
     def _fail_pending(self) -> None:
-        """Fail the linearizable reads and membership changes that wait for a quorum."""
+        """Fail the linearizable reads and membership changes that are waiting for a quorum."""
         self._read_index.abandon()
         self._membership.abandon()
 
@@ -216,12 +220,14 @@ class RaftNode:
         self.kick()
 
     def move_leader(self, target: str, done: Callable[[bool], None]) -> None:
-        """Transfer the leadership to `target`, and call `done` with the success."""
+        """Transfer leadership to `target`, and call `done` with True on success or False on
+        failure.
+        """
         self.raft.transfer_leadership(target, done)
         self.kick()
 
     def kick(self) -> None:
-        """Schedule a turn. Several calls before it runs have the effect of one."""
+        """Schedule one round of Raft processing. Calls made before it runs are coalesced."""
         if self._running and not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._turn)
@@ -263,7 +269,9 @@ class RaftNode:
             self.transport.send(peer, message)
 
     def _arm_timer(self) -> None:
-        """Set the single timer. If it fires before a moved deadline, it is set again."""
+        """Schedule the timer for the next Raft deadline, unless it is already set to fire
+        earlier.
+        """
         due_s = self.raft.due_s()
         if self._timer is not None and self._timer_due_s <= due_s:
             return
@@ -383,13 +391,11 @@ class RaftNode:
             self.kick()
 
     def _refused(self, refusal: Exception) -> None:
-        """Stop, because the other members reject this member as removed or as having lost its
-        data.
-        """
+        """Stop this member because its peers report that it was removed or has lost its data."""
         if not self._running:
             return
         if isinstance(refusal, FolderLost):
-            what = f"the folder of {self._name} is not the one that the others know"
+            what = f"the data directory of {self._name} is not the one that the others know"
         else:
             what = f"{self._name} was removed from the store"
         self._fail(type(refusal)(f"{what}. {REPLACE} {self._name}"))
@@ -419,7 +425,7 @@ class RaftNode:
         if first > position.index:
             raise CorruptLog(
                 f"{self._folder}: the log starts at entry {first}, the snapshot ends at "
-                f"{position.index}: what is between them is missing"
+                f"{position.index}: the entries in between are missing"
             )
         if not wal.holds(position.index, position.term):
             wal.reset(position.index, position.term)

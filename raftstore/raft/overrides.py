@@ -1,8 +1,8 @@
-"""Guards around the parts of PySyncObj 0.3.17 that break a rule of Raft.
+"""Fixes for the parts of PySyncObj 0.3.17 that break a rule of Raft.
 
-Each class guards one rule and then calls the library. Sections are those of the Raft paper
-(extended version). `tests/unit/raftstore/test_overrides.py` removes one class at a time and shows
-a schedule that then fails.
+Each class enforces one rule and then calls the library. Section numbers refer to the extended Raft
+paper. `tests/unit/raftstore/test_overrides.py` removes one class at a time and demonstrates the
+resulting failure.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ class CommitOnlyMatchedEntries(Engine):
 class IgnoreStaleReplies(Engine):
     """Section 5.1: a response from an earlier term is ignored.
 
-    The library's responses have no term. A delayed one counts for entries that its sender never
-    received.
+    PySyncObj's responses have no term, so a delayed response could acknowledge entries that its
+    sender never received.
     """
 
     def _on_append_reply(self, peer: str, message: Message) -> None:
@@ -111,8 +111,8 @@ class CountEachVoteOnce(Engine):
 class PersistBeforeSending(Engine):
     """Figure 2: term, vote and entries are on stable storage before a message depends on them.
 
-    The library sends at once and never syncs. Here the messages wait until the driver has synced
-    the log. A leader's entries leave earlier, once its term is durable (thesis 10.2.1).
+    PySyncObj sends messages immediately and never syncs. This class holds them until the driver has
+    synced the log. A leader may send its entries earlier, once its term is durable (thesis 10.2.1).
     """
 
     def send(self, peer: str, message: Message) -> None:
@@ -180,7 +180,7 @@ class Guarded(
     ErrorsAreResults,
     IsolateCallbacks,
 ):
-    """The library with all overrides."""
+    """PySyncObj with all of the overrides in this module applied."""
 
     def __init__(self, *arguments: Any) -> None:
         self._ready: list[tuple[str, Message]] = []

@@ -11,7 +11,7 @@ from raftstore.raft.overrides import Guarded
 
 
 class PreVote(Guarded):
-    """Lets the library start an election only after a majority has said that it would vote."""
+    """Starts an election only after a majority has granted a pre-vote."""
 
     _leader_seen_s = -math.inf
     _pre_votes: set[str] | None = None
@@ -78,13 +78,18 @@ class PreVote(Guarded):
         super().step_down(term)
 
     def peer_silenced(self, peer: str) -> None:
-        """Start a pre-vote soon if the leader's connection broke, because it may have died."""
+        """Start a pre-vote soon if `peer` is the leader, because a lost connection suggests a
+        crash.
+        """
         if peer == self.leader and not self.is_leader:
             self._leader_seen_s = -math.inf
             self.expect_early_election()
 
     def expect_early_election(self) -> None:
-        """Shorten the election timer. If there is a leader, the pre-vote does not disturb it."""
+        """Shorten the election timer.
+
+        This is safe, because a pre-vote does not disturb a live leader.
+        """
         is_alone = [*self._journal.configurations.current.voters] == [self._name]
         share = 0.0 if is_alone else self._randomness.uniform(0.05, 0.4)
         self.expect_election(share * self._timing.election_timeout_s[0])

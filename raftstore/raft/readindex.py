@@ -8,10 +8,11 @@ from raftstore.raft import consensus
 
 
 class ReadIndex:
-    """Tracks one confirmation round at a time. Reads that arrive meanwhile share the next. Pure.
+    """Batches linearizable reads into rounds of leadership confirmation.
 
-    `begin(round)` sends the round to the followers, and `answered` counts each response. A
-    confirmed round passes the commit index from its start to all its reads.
+    One round runs at a time, and reads that arrive during a round share the next one.
+    `begin(round)` sends the round to the followers, and `answered` counts each response. When a
+    quorum has responded, each read receives the commit index from the start of its round.
     """
 
     def __init__(self, name: str, voters: Collection[str], begin: Callable[[int], None]) -> None:
@@ -37,7 +38,7 @@ class ReadIndex:
         self._finish_if_confirmed()
 
     def follow(self, voters: Collection[str]) -> None:
-        """Change the set of voters. The responses so far may then form a quorum."""
+        """Update the set of voters, and finish the round if its responses now form a quorum."""
         self.voters = voters
         if self._running:
             self._finish_if_confirmed()
@@ -48,7 +49,7 @@ class ReadIndex:
             self._finish_if_confirmed()
 
     def repeat(self) -> None:
-        """Send the running round again, since a message may have been lost with its link."""
+        """Resend the current round, because a broken link may have lost a message."""
         if self._running:
             self._begin(self._round)
 

@@ -1,7 +1,7 @@
-"""Adds flow control to the library's replication, as with etcd's probe and replicate states.
+"""Adds flow control to PySyncObj's replication, like etcd's probe and replicate states.
 
-On its own the library sends the whole missing log without limit, sends entries again after each
-acknowledgement, and finds the end of a divergent log one entry per round trip.
+Without flow control, the library sends the whole missing log with no limit, resends entries after
+each acknowledgement, and backtracks through a divergent log by one entry per round trip.
 """
 
 from __future__ import annotations
@@ -19,7 +19,11 @@ MAX_UNACKNOWLEDGED_ENTRIES = 4096
 
 @dataclass
 class _Flow:
-    """While `probing`, one message at a time finds where the logs agree. Then we pipeline."""
+    """The replication state of one follower.
+
+    While `probing`, the leader sends one message at a time to find where the logs match. After
+    that, messages are pipelined.
+    """
 
     probing: bool = True
     awaiting: bool = False
@@ -27,7 +31,7 @@ class _Flow:
 
 
 class FlowControl(PreVote):
-    """Decides when, and to which followers, the library's `__sendAppendEntries` sends."""
+    """Controls when PySyncObj's `__sendAppendEntries` runs, and which followers it sends to."""
 
     def __init__(self, *arguments: Any) -> None:
         self._flows: dict[str, _Flow] = {}
@@ -45,7 +49,10 @@ class FlowControl(PreVote):
         self._flows = {peer: self._flows.get(peer) or _Flow() for peer in peers}
 
     def link_up(self, peer: str) -> None:
-        """Go back to the last acknowledged entry, because messages in flight may be lost."""
+        """Resume replication to a reconnected peer from its last acknowledged entry.
+
+        Messages that were in flight on the old link may have been lost.
+        """
         self._linked.add(peer)
         if peer in self._flows:
             self._flows[peer] = _Flow()
@@ -60,7 +67,7 @@ class FlowControl(PreVote):
     # ---- Sending
 
     def before_apply(self) -> None:
-        """Send new entries first, so that the followers write while this member applies."""
+        """Send new entries before applying committed ones, so that followers write in parallel."""
         self._responds_to_clients = self.commit_index > self.applied_index
         if self._responds_to_clients and self.is_leader:
             self.replicate()

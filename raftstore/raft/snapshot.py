@@ -1,8 +1,8 @@
 """Snapshot files, which consist of checksummed frames and are created atomically.
 
-The order is write, sync, rename, and sync the directory. Only then may the log be shortened. The
-first frame has the log position, and the last frame counts the frames, so that truncation is
-detected.
+A file is written, synced and renamed, and then its directory is synced. Only then may the log be
+compacted. The first frame holds the log position. The last frame holds the number of frames, so
+that truncation is detected.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ def load(disk: Disk, path: str) -> Snapshot:
     finally:
         file.close()
     if len(frames) < 2 or frames[0][0] != _FORMAT or frames[-1] != ["end", len(frames) - 1]:
-        raise CorruptSnapshot(f"{path}: incomplete, or of an unknown format")
+        raise CorruptSnapshot(f"{path}: the snapshot is incomplete or has an unknown format")
     _, term, index, head = frames[0]
     return Snapshot(Position(term, index), head, frames[1:-1])
 
@@ -129,13 +129,13 @@ class IncomingSnapshot:
         self.received_bytes = 0
 
     def add(self, offset: int, data: bytes) -> None:
-        """Append a chunk. One at another offset is ignored, and `received_bytes` stays the same."""
+        """Append a chunk if `offset` equals `received_bytes`, and otherwise ignore it."""
         if offset == self.received_bytes:
             self._file.write_at(offset, data)
             self.received_bytes += len(data)
 
     def finish(self) -> Snapshot:
-        """Sync, verify and publish the snapshot. Raises CorruptSnapshot without publishing it."""
+        """Sync, verify and publish the snapshot. Raises CorruptSnapshot if verification fails."""
         self._file.sync()
         self._file.close()
         snapshot = load(self._disk, self._path)
@@ -153,7 +153,7 @@ def _frames(file: File, path: str) -> Iterator[Sequence[Any]]:
     while offset < end:
         header = file.read_at(offset, _HEADER.size)
         if len(header) < _HEADER.size:
-            raise CorruptSnapshot(f"{path}: cut off at byte {offset}")
+            raise CorruptSnapshot(f"{path}: truncated at byte {offset}")
         size, crc = _HEADER.unpack(header)
         payload = file.read_at(offset + _HEADER.size, size) if size <= end - offset else b""
         if not size or len(payload) != size or zlib.crc32(payload) != crc:

@@ -21,7 +21,11 @@ Cut = Callable[[], tuple[Any, Iterable[Any]]]
 
 @dataclass(frozen=True)
 class SnapshotPolicy:
-    """Take a snapshot after `entries` entries or `size_bytes`, and half the last one's size."""
+    """The thresholds for taking a snapshot.
+
+    A snapshot is due once the log has grown by `entries` entries or `size_bytes` bytes, and also by
+    half the size of the previous snapshot.
+    """
 
     entries: int = 10_000
     keep_entries: int = 5_000
@@ -36,7 +40,10 @@ class SnapshotPolicy:
 
 
 class Snapshotter:
-    """`cut` returns the current state's head and chunks. `fail` is called after a disk error."""
+    """Writes snapshots in the background.
+
+    `cut` returns the head and chunks of the current state. `fail` is called after a disk error.
+    """
 
     def __init__(
         self,

@@ -1,8 +1,10 @@
-"""The links between members. Each member dials the others, and sends only on those connections.
+"""The network links between members.
 
-A link therefore has one direction, one sender and numbered messages, and simultaneous dialling
-needs no agreement. Messages are msgpack. The first message identifies the sender, as does its
-certificate with TLS. The only reply on a link is the reason for a refusal.
+Each member dials the others, and sends only on the connections that it has dialled. A link is
+therefore one-way, with one sender and numbered messages, and two members can dial each other at the
+same time without conflict. Messages are encoded with msgpack. The sender is identified by the first
+message and, with TLS, by its certificate. The receiver replies only to give the reason for refusing
+a link.
 
 A member dials the members of its configuration. It accepts any member of the same store that was
 not removed, because a member that was down may not know the current leader yet (thesis 4.1).
@@ -129,7 +131,10 @@ class Outgoing(FrameProtocol):
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def post(self, message: dict[str, Any]) -> bool:
-        """Send a message and return True, or drop it if the link is congested. Raft resends."""
+        """Send a message and return True, or drop it and return False if the link is congested.
+
+        Raft resends dropped messages.
+        """
         if self.transport is None or not self.has_room():
             return False
         self._sequence += 1
@@ -152,7 +157,7 @@ class Outgoing(FrameProtocol):
 
 
 class PeerTransport:
-    """All links of one member. `me` is the description that it announces to its peers."""
+    """Manages all peer links of one member. `me` is the description announced to the peers."""
 
     def __init__(
         self,
@@ -202,7 +207,7 @@ class PeerTransport:
     # ---- who is linked
 
     def follow(self, members: Mapping[str, Peer], removed: Collection[str]) -> None:
-        """Dial these members from now on, and refuse the removed ones."""
+        """Set the members to dial, and the removed members whose connections are refused."""
         self._members, self._removed = members, frozenset(removed)
         for link in [link for link in self.incoming if link.peer in self._removed]:
             link.refuse("removed")
@@ -238,7 +243,7 @@ class PeerTransport:
         own = self.identity
         if own is None or (version, cluster, receiver) != (PROTOCOL_VERSION, own.cluster, own.key):
             _logger.warning("refused a link from %s: it is for another store or member", sender)
-            raise InvalidRequest("not a link to this member")
+            raise InvalidRequest("the link is intended for another store or member")
         peer = Peer.unpack(told)
         known = self._members.get(sender)
         if sender in self._removed:

@@ -1,13 +1,13 @@
-"""The write-ahead log: entries, truncations, the term and the vote, in checksummed frames.
+"""The write-ahead log, which stores entries, truncations, the term and the vote.
 
-A frame holds the changes of one `sync`. Frames are numbered, so a missing one is detected, and a
-frame is written only after its predecessor is durable.
+Each checksummed frame holds the changes of one `sync`, and is written only after the previous frame
+is durable. Frames are numbered, so that a missing frame is detected.
 
 An incomplete frame at the end of the last segment was being written during a power loss (see
-`frames`). It was never acknowledged, and is cut off. Any other damage affects acknowledged data, so
-the log refuses to open.
+`frames`). It was never acknowledged, and is truncated. Any other damage affects acknowledged data,
+so the log refuses to open.
 
-Segments are preallocated files, and are removed whole once a snapshot covers them.
+Segments are preallocated files. A segment is deleted once a snapshot covers all its entries.
 """
 
 from __future__ import annotations
@@ -163,7 +163,10 @@ class Wal:
         self._next_number += 1
 
     def _start_segment(self, size: int) -> None:
-        """Start a segment with the term and vote, so that earlier segments can be dropped."""
+        """Start a new segment file.
+
+        It begins with the term and vote, so older segments can be deleted.
+        """
         if self._file is not None:
             self._seal()
         self._segment_number += 1
@@ -189,7 +192,7 @@ class Wal:
 
     @classmethod
     def open(cls, disk: Disk, folder: str, segment_bytes: int = SEGMENT_BYTES) -> Wal:
-        """Open the log, and cut off a torn last frame. Raises CorruptLog."""
+        """Open the log, and truncate the last frame if it is torn. Raises CorruptLog."""
         wal = cls(disk, folder, segment_bytes)
         disk.make_folder(folder)
         names = [n for n in disk.list(folder) if n.endswith(".wal")]
@@ -236,7 +239,7 @@ class Wal:
         if not rest.strip(b"\0"):
             return
         if not is_last or not frames.is_torn(data, end):
-            raise CorruptLog(f"{path}: damaged at byte {end}, and this is not a torn write")
+            raise CorruptLog(f"{path}: damaged at byte {end} (not a torn write)")
         self.repaired_bytes = len(rest.rstrip(b"\0"))
 
     def _continue(self, file: File, data: bytes, end: int, number: int) -> None:
@@ -264,12 +267,12 @@ class Wal:
 
 
 def explain(error: OSError, folder: str) -> OSError:
-    """Return the error with its consequence for the member, and what to do."""
+    """Wrap a disk error in an OSError that explains the consequence and how to recover."""
     if error.errno == errno.ENOSPC:
-        what = "the disk is full: make room, then start the member again"
+        what = "the disk is full: free some space, then restart the member"
     else:
-        what = f"the disk failed ({error.strerror or error}): the member must not go on with it"
-    return OSError(error.errno, f"{what}; nothing that was acknowledged is lost", folder)
+        what = f"the disk failed ({error.strerror or error}): the member cannot keep using it"
+    return OSError(error.errno, f"{what}; no acknowledged write is lost", folder)
 
 
 def _name(number: int) -> str:

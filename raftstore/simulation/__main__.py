@@ -1,4 +1,7 @@
-"""`python -m raftstore.simulation store --seeds A..B`, or `planted`; see docs/simulation.md."""
+"""The command line of the store simulation: `python -m raftstore.simulation`.
+
+The commands are `store --seeds A..B` and `planted`. See docs/simulation.md.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ def main() -> None:
 
 
 @main.command()
-@click.option("--seeds", required=True, help="A..B, both included, or one seed")
+@click.option("--seeds", required=True, help="an inclusive range A..B, or one seed")
 @click.option("--members", default=3, type=click.Choice([3, 5]), show_default=True)
 @click.option("--workers", default=1, show_default=True)
 @click.option("--bug", default="", help="plant this bug")
@@ -34,7 +37,7 @@ def main() -> None:
     help="switch off this override of PySyncObj",
 )
 def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, ...]) -> None:
-    """Run seeds against the store. Exit with status 1 if there is a violation."""
+    """Simulate the store with each seed. Exit with status 1 if there is a violation."""
     first, _, last = seeds.partition("..")
     numbers = range(int(first), int(last or first) + 1)
     with ProcessPoolExecutor(workers) as pool:
@@ -45,12 +48,12 @@ def store(seeds: str, members: int, workers: int, bug: str, removed: tuple[str, 
 
 
 @main.command()
-@click.option("--seeds", default=200, show_default=True, help="how many to try for each bug")
-@click.option("--only", default="", help="a part of the names of the bugs to plant")
+@click.option("--seeds", default=200, show_default=True, help="the number of seeds to try per bug")
+@click.option("--only", default="", help="plant only bugs whose name contains this text")
 @click.option("--members", default=3, type=click.Choice([3, 5]), show_default=True)
 @click.option("--workers", default=1, show_default=True)
 def planted(seeds: int, only: str, members: int, workers: int) -> None:
-    """Plant bugs one at a time. Exit with status 1 if one is not found."""
+    """Inject known bugs one at a time. Exit with status 1 if the simulation misses any of them."""
     names = [name for name in PLANTED if only in name]
     with ProcessPoolExecutor(workers) as pool:
         found = sum(map(_tell_found, names, pool.map(partial(find, seeds, members), names)))

@@ -32,7 +32,7 @@ class MemberChanges:
         self.broken: list[str] = []
 
     async def run(self) -> None:
-        """Request changes until cancelled."""
+        """Request random membership changes until cancelled."""
         while True:
             await asyncio.sleep(self._randomness.uniform(0.5, 5.0))
             try:
@@ -40,10 +40,12 @@ class MemberChanges:
             except REFUSALS:
                 continue
             except StoreError as error:
-                self.broken.append(f"a change of the members: {error!r}")
+                self.broken.append(f"a membership change failed unexpectedly: {error!r}")
 
     async def _change(self, members: Members) -> None:
-        """Request one change, or often two at once, which the store must serialize."""
+        """Request one change, or sometimes two concurrent changes, which the store must
+        serialize.
+        """
         changes = [self._one(members)]
         if self._randomness.random() < 0.4:
             changes.append(self._one(members))
@@ -63,7 +65,10 @@ class MemberChanges:
             await self._remove([*voters, *learners])
 
     async def _add(self) -> None:
-        """Start a new host and add its member. The host stays even if the response is lost."""
+        """Start a new host and add it as a member.
+
+        The host keeps running even if the response is lost.
+        """
         if len(self._cluster.machines) >= MAX_MACHINES:
             return
         name = self._cluster.add()
@@ -72,7 +77,7 @@ class MemberChanges:
         await self._client.member_add([address], learner)
 
     async def _remove(self, voters: list[Member]) -> None:
-        """Remove a voter. Its host is switched off later, or never."""
+        """Remove a random voter. Its host may be shut down later, or may keep running."""
         gone = self._randomness.choice(voters)
         if gone.name:
             await self._client.member_remove(gone.id)

@@ -1,4 +1,4 @@
-"""The members of one simulated store: real code on simulated hosts that fail."""
+"""A simulated store, whose members run the production code on simulated hosts that can fail."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ OnRevision = Callable[[int, Sequence[Event]], None]
 
 
 class SimulatedCluster:
-    """The members "A", "B", ... and their clients.
+    """A simulated store with the members "A", "B" and so on, and its clients.
 
-    `fabric` is the network of an enclosing simulation, and `settings` override the members'
+    `fabric` is the network of an enclosing simulation, and `settings` overrides the members'
     settings.
     """
 
@@ -107,10 +107,12 @@ class SimulatedCluster:
         except (CorruptLog, CorruptSnapshot) as error:
             self.refusing[name] = str(error)
             if name not in self.damaged:
-                self.violations.append(f"{name} refuses to start, and nothing is damaged: {error}")
+                self.violations.append(
+                    f"{name} refuses to start although its disk is intact: {error}"
+                )
             self.stop(name, power_loss=True)
         except (OSError, MemberRemoved) as error:
-            _logger.info("%s does not start: %s", name, error)
+            _logger.info("%s failed to start: %s", name, error)
             self.stop(name, power_loss=False)
 
     def _listen_for_last_words(self, name: str, member: Member) -> None:
@@ -146,9 +148,7 @@ class SimulatedCluster:
         self.members[name] = None
 
     def examine(self, name: str) -> None:
-        """Record a violation if a member stopped for a broken Raft rule rather than a disk
-        error.
-        """
+        """Record a violation if the member stopped because it detected a Raft safety violation."""
         member = self.members[name]
         if member is not None and isinstance(member._failure, SafetyViolation):
             self.violations.append(f"{name} stopped: {member._failure}")

@@ -23,7 +23,7 @@ class Leasing:
         self.broken: list[str] = []
 
     async def run(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """Hold one lease after another until cancelled."""
+        """Repeatedly grant and use a lease until cancelled."""
         while True:
             await asyncio.sleep(randomness.uniform(0.0, 1.0))
             try:

@@ -32,7 +32,7 @@ class Fault(NamedTuple):
 
 
 def plan(randomness: Randomness, names: Sequence[str], duration_s: float) -> list[Fault]:
-    """Schedule faults from a random subset of the kinds, so that seeds differ (swarm testing)."""
+    """Build a fault schedule from a random subset of the fault types (swarm testing)."""
     kinds = randomness.sample(KINDS, randomness.randint(3, len(KINDS)))
     faults, now_s = [], randomness.uniform(1.0, 4.0)
     while now_s < duration_s:
@@ -123,15 +123,26 @@ class Nemesis:
         await self._restart(name)
 
     async def _last_copies(self, name: str, duration_s: float) -> None:
-        """Cut followers' power just after they acknowledge, and then leave only their copies."""
+        """Cut the followers' power just after they acknowledge entries, and also stop the
+        leader.
+
+        The followers' disks then hold the only available copies of those entries.
+        """
         await self._leave_copies(name, damaged=False)
 
     async def _damaged_copy(self, name: str, duration_s: float) -> None:
-        """Like `_last_copies`, but damage the last write. It must not pass as a torn write."""
+        """Like `_last_copies`, but also corrupt the last write on a follower's disk.
+
+        Recovery must not mistake the corruption for a torn write.
+        """
         await self._leave_copies(name, damaged=True)
 
     async def _leave_copies(self, name: str, damaged: bool) -> None:
-        """Let a minority lag and lose another with the leader. The rest must have every entry."""
+        """Leave the newest committed entries only on followers that have just lost power.
+
+        Half of the followers are partitioned so that they lag. Then the leader and the other
+        followers lose power, and those followers restart before the leader does.
+        """
         cluster = self._cluster
         leader = next(iter(cluster.leaders), name)
         followers = [n for n in cluster.names if n != leader]
@@ -156,10 +167,10 @@ class Nemesis:
         await self._restart(leader)
 
     async def _disputed(self, name: str, duration_s: float) -> None:
-        """Change the leader repeatedly, while the voters lose power and restart.
+        """Force competing elections while the voters lose power and restart.
 
-        The leader is cut off. Once others have voted, their candidates are cut off and the previous
-        leader is reconnected.
+        First the leader is partitioned from its peers. Once some members have voted, the candidates
+        are partitioned and the previous leader is reconnected.
         """
         cluster = self._cluster
         old = next(iter(cluster.leaders), name)
@@ -214,7 +225,9 @@ class Nemesis:
         fabric.heal()
 
     async def _cut_off(self, name: str, duration_s: float) -> None:
-        """Cut a member, often the leader, off from its peers while some clients still reach it."""
+        """Partition a member, usually the leader, from its peers while some clients can still reach
+        it.
+        """
         name = next(iter(self._cluster.leaders), name) if self._randomness.random() < 0.7 else name
         others = [n for n in self._cluster.names if n != name]
         others += [n for n in self._cluster.clients if self._randomness.random() < 0.5]
@@ -237,7 +250,9 @@ class Nemesis:
         await self._isolate(ways, duration_s)
 
     async def _bridge(self, name: str, duration_s: float) -> None:
-        """Split the members into two halves that only one member connects."""
+        """Partition the members into two halves that can communicate only with the member
+        `name`.
+        """
         others = [n for n in self._cluster.names if n != name]
         left, right = others[: len(others) // 2], others[len(others) // 2 :]
         await self._isolate([w for a in left for b in right for w in ((a, b), (b, a))], duration_s)
@@ -269,7 +284,10 @@ class Nemesis:
             self._cluster.fabric.reset_some(name, other, 0.7)
 
     async def _overtake(self, name: str, duration_s: float) -> None:
-        """Break connections whose data still arrives, after the data of their replacements."""
+        """Break a member's connections, but deliver their pending data late.
+
+        The old data then arrives after data sent on the new connections.
+        """
         for other in self._cluster.names:
             self._cluster.fabric.break_senders(name, other, duration_s / 3)
 

@@ -1,4 +1,4 @@
-"""Generates a client's operations: all types, on a few keys, with unique values."""
+"""Generates random client operations of every type, on a few keys and with unique values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ KEYS = [b"key/%d" % number for number in range(5)]
 
 
 class Operations:
-    """The random operations of one client. `known` has the last version seen of each key."""
+    """Generates random operations for one client.
+
+    `known` holds the last version seen of each key.
+    """
 
     def __init__(self, number: int, randomness: Randomness) -> None:
         self._number, self._randomness = number, randomness

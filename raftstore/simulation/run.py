@@ -1,4 +1,6 @@
-"""Runs one seed: a cluster with clients and faults, then healing, and then the checkers."""
+"""Runs the simulation for one seed: injects faults under load, heals them, and checks the
+history.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +54,7 @@ class Report:
 
 
 def run_seed(seed: int, members: int = 3) -> Report:
-    """Simulate 60 virtual seconds. A seed gives the same trace in every process."""
+    """Simulate 60 seconds of virtual time. The same seed always produces the same trace."""
     loop = VirtualLoop()
     unexpected: list[str] = []
     loop.set_exception_handler(lambda _, context: _note(unexpected, context))
@@ -78,7 +80,7 @@ def _note(unexpected: list[str], context: dict[str, Any]) -> None:
 
 
 class _Simulation:
-    """The parts of one run."""
+    """The cluster, clients and workloads of one simulation run."""
 
     def __init__(self, loop: VirtualLoop, seed: int, members: int) -> None:
         self.loop, self.seed = loop, seed
@@ -130,7 +132,7 @@ class _Simulation:
         await self.tasks.stop()
         found = self.cluster.violations
         if not await self.cluster.wait_until_equal(10.0):
-            found.append("members that run do not come to hold the same state")
+            found.append("the running members did not converge to the same state")
         endpoints = self.cluster.counting_endpoints
         told = await self.workload.hash_all(self.clients[0], endpoints, 0)
         if len(told) < len(endpoints):
@@ -165,7 +167,9 @@ async def _run(loop: VirtualLoop, seed: int, members: int) -> Report:
 
 
 async def _shut_down(cluster: SimulatedCluster) -> None:
-    """Kill all processes and cancel all tasks, so that nothing acts when it is collected."""
+    """Kill all simulated processes and cancel all tasks, so that no code runs in garbage
+    collection.
+    """
     for process in cluster.fabric.processes:
         process.kill()
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
@@ -197,7 +201,7 @@ def _ends_a_lease(revision: int, events: Sequence[Event]) -> bool:
 
 
 def _progress(workload: Workload, healed_s: float) -> list[str]:
-    """Check that every client gets responses a few seconds after healing."""
+    """Check that every client gets responses within a few seconds after the faults are removed."""
     settled_s = healed_s + CALL_TIMEOUT_S + SETTLED_S
     for number in range(CLIENTS):
         late = [c for c in workload.calls if c.client == number and c.invoked_s >= settled_s]
@@ -207,7 +211,7 @@ def _progress(workload: Workload, healed_s: float) -> list[str]:
 
 
 def _stalled(watched: watches.WatchRecord, simulation: _Simulation) -> list[str]:
-    """Check that after healing, an established watch receives events or progress notifications."""
+    """Check that a watch receives events or progress notifications after the faults are removed."""
     applied = simulation.cluster.applied
     old_s = simulation.end_s - STALE_S
     if watched.opened_s > old_s - STALE_S or old_s < simulation.healed_s + SETTLED_S:

@@ -33,7 +33,7 @@ class Workload:
         self._newest = 1
 
     async def run(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """Run one client until cancelled."""
+        """Send random operations from one client until cancelled."""
         operations = Operations(number, randomness)
         while True:
             await asyncio.sleep(randomness.uniform(*self._think_s))
@@ -69,7 +69,10 @@ class Workload:
     # ---- watches
 
     async def watch(self, number: int, client: StoreClient, randomness: Randomness) -> None:
-        """Watch repeatedly: resume the last watch, start in the past, or start at the present."""
+        """Open watches repeatedly until cancelled.
+
+        Each watch resumes the previous watch, or starts at a past or the current revision.
+        """
         last = 0
         while True:
             watched = self._next_watch(randomness, last)

@@ -1,1 +1,4 @@
-"""Pure checkers of what clients observed and members applied. Each returns a list of violations."""
+"""Checkers for the histories that clients observed and members applied.
+
+Each checker is a pure function that returns a list of violations.
+"""

@@ -8,7 +8,10 @@ from raftstore.types import HashKv
 
 
 def check(hashes: Iterable[tuple[str, HashKv]]) -> list[str]:
-    """Compare pairs of a member's name and its hash. Only equal revisions are comparable."""
+    """Return a violation for each member whose hash differs from another's at the same revision.
+
+    `hashes` contains (member name, hash) pairs.
+    """
     known: dict[tuple[int, int], tuple[str, int]] = {}
     problems = []
     for member, told in hashes:

@@ -30,7 +30,10 @@ class Call:
 
 
 class Applied:
-    """The single order of revisions. All members must report the same events for a revision."""
+    """The global sequence of applied revisions.
+
+    All members must report the same events for each.
+    """
 
     def __init__(self) -> None:
         self.events: dict[int, list[Event]] = {}
@@ -47,7 +50,9 @@ class Applied:
             self.events[revision], self.at_s[revision] = mine, now_s
             self.newest = max(self.newest, revision)
         elif known != mine:
-            self.violations.append(f"{member} applied {mine} as {revision}, others {known}")
+            self.violations.append(
+                f"{member} applied {mine} at revision {revision}, but others applied {known}"
+            )
             self.replaced.setdefault(revision, (member, mine))
 
     def states(self) -> list[State]:

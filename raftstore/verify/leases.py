@@ -1,7 +1,7 @@
 """Checks that leases never expire early, expire soon after their TTL, and report correct TTLs.
 
-All times are virtual times. The leader's clock may be off by the rate `max_drift`, so `ttl` of its
-seconds last at least ttl / (1 + drift) real seconds.
+All times are virtual. The leader's clock rate may be off by `max_drift`, so a TTL measured on that
+clock lasts at least ttl / (1 + max_drift) seconds.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def _early(lease: LeaseRecord, gone_s: float, slow: float) -> Iterator[str]:
             yield f"kept alive at {moment_s:.3f} s after it was gone at {gone_s:.3f} s: {lease}"
     earliest_s = max([lease.granted_s, *asked_s]) + lease.ttl_s / slow - RESOLUTION_S
     if gone_s < min(earliest_s, lease.revoked_s):
-        yield f"gone at {gone_s:.3f} s, not before {earliest_s:.3f} s was promised: {lease}"
+        yield f"gone at {gone_s:.3f} s, but guaranteed until {earliest_s:.3f} s: {lease}"
     for answer in lease.kept:
         before_s = [m for m in asked_s if m < answer.invoked_s]
         earliest_s = max([lease.granted_s, *before_s]) + lease.ttl_s / slow - RESOLUTION_S
@@ -104,6 +104,6 @@ def _untrue(lease: LeaseRecord, gone_s: float, slow: float) -> Iterator[str]:
         lasts_s = answer.invoked_s + found.ttl_s / slow - RESOLUTION_S
         too_long = found.ttl_s > lease.ttl_s or gone_s < min(lasts_s, lease.revoked_s)
         if answer.invoked_s > gone_s or too_long or found.ttl_s < lease.ttl_s - used_s - 1:
-            yield f"untrue time to live: {answer}, gone at {gone_s:.3f} s: {lease}"
+            yield f"incorrect TTL: {answer}, gone at {gone_s:.3f} s: {lease}"
         if found.granted_s != lease.ttl_s or list(found.keys) not in ([], [lease.key]):
             yield f"untrue facts: {answer}: {lease}"

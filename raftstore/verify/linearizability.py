@@ -24,7 +24,11 @@ Step = tuple[Literal["see", "write", "exists"], Value]
 
 
 class Operation(NamedTuple):
-    """A call's effect on one key: one of `alternatives`, or possibly none without a response."""
+    """The effect of one call on one key.
+
+    Exactly one of `alternatives` took effect. If the call got no response, it may also have had no
+    effect.
+    """
 
     invoked_s: float
     returned_s: float
@@ -32,7 +36,7 @@ class Operation(NamedTuple):
 
 
 def check(calls: Sequence[Call], keys: Sequence[bytes]) -> list[str]:
-    """Return a violation for each key whose responses no sequential order explains."""
+    """Return a violation for each key whose history is not linearizable."""
     problems = []
     for key in keys:
         operations = [*project(calls, key)]
@@ -42,7 +46,9 @@ def check(calls: Sequence[Call], keys: Sequence[bytes]) -> list[str]:
 
 
 def search(operations: Sequence[Operation], limit: int = MAX_CONFIGURATIONS) -> bool | None:
-    """Return whether a linearization exists, or None if `limit` configurations did not decide."""
+    """Return whether a linearization exists, or None if the search exceeds `limit`
+    configurations.
+    """
     infinity = float("inf")
     done = sorted((o for o in operations if o.returned_s < infinity), key=lambda o: o.invoked_s)
     pending = sorted((o for o in operations if o.returned_s == infinity), key=lambda o: o.invoked_s)
@@ -67,9 +73,10 @@ def search(operations: Sequence[Operation], limit: int = MAX_CONFIGURATIONS) -> 
 def _possible(
     done: Sequence[Operation], pending: Sequence[Operation], linearized: int
 ) -> Iterator[tuple[int, Operation]]:
-    """Yield the operations that began before any remaining operation returned.
+    """Yield the operations that can be linearized next.
 
-    The one that returned first is yielded last, so that the search tries it first.
+    These are the operations that began before any remaining operation returned. The operation that
+    returned first is yielded last, so that the search tries it first.
     """
     first = (~linearized & (linearized + 1)).bit_length() - 1
     earliest_s = float("inf")

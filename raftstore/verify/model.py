@@ -40,7 +40,7 @@ _FIELDS = {
 
 
 class Refused(Exception):
-    """The store must reject this operation in this state."""
+    """The model expects the store to reject the operation."""
 
 
 def evaluate(op: Op, states: Sequence[State], revision: int) -> tuple[Result, list[Event]]:
@@ -60,9 +60,10 @@ def affects(key: bytes, start: bytes, range_end: bytes) -> bool:
 
 
 class _Run:
-    """Evaluates one operation. Comparisons see the prior state, and ranges also see its writes.
+    """Evaluates one operation against the model.
 
-    Each part reports the current revision, which is the next one once something was written.
+    Comparisons see the state before the operation, and range reads also see the operation's earlier
+    writes. Each result reports the current revision, which advances at the first write.
     """
 
     def __init__(self, states: Sequence[State], revision: int) -> None:
@@ -72,7 +73,10 @@ class _Run:
         self.events: list[Event] = []
 
     def decide(self, op: Op) -> Any:
-        """Choose the branches: None for a plain operation, or (succeeded, nested decisions)."""
+        """Decide which branches of a transaction run.
+
+        Returns (succeeded, nested decisions), or None if `op` is not a transaction.
+        """
         if not isinstance(op, Txn):
             return None
         succeeded = all(self._holds(compare) for compare in op.compare)
@@ -90,7 +94,9 @@ class _Run:
 
     @property
     def _so_far(self) -> int:
-        """Return the revision to report: the next one once something was written."""
+        """Return the revision to report, which is the next revision once the operation has
+        written.
+        """
         return self._revision + 1 if self.events else self._revision
 
     def _holds(self, compare: Compare) -> bool:
@@ -104,7 +110,7 @@ class _Run:
     def _put(self, op: Put) -> PutResult:
         old = self._state.get(op.key)
         if old is None and (op.ignore_value or op.ignore_lease):
-            raise Refused("there is nothing to keep")
+            raise Refused("cannot keep the value or lease of a missing key")
         value = old.value if old and op.ignore_value else op.value
         lease = old.lease if old and op.ignore_lease else op.lease
         now = self._revision + 1

@@ -21,7 +21,7 @@ Exempt = Callable[[int, Sequence[Event]], bool]
 def check(
     calls: Sequence[Call], applied: Applied, exempt: Exempt = lambda revision, events: False
 ) -> list[str]:
-    """Return the observations that no order of the calls explains."""
+    """Return a violation for each observation that no sequential order of the calls explains."""
     problems = [*_lost_writes(calls, applied), *applied.violations, *_gaps(applied)]
     if problems:
         return problems
@@ -52,7 +52,9 @@ def _gaps(applied: Applied) -> Iterator[str]:
 
 
 def _values(calls: Sequence[Call], applied: Applied, states: Sequence[State]) -> Iterator[str]:
-    """Check that each value is written at most once, and only by a call that may have applied."""
+    """Check that each value is written at most once, and never by a call reported as not
+    applied.
+    """
     seen: dict[bytes, int] = {}
     for revision, events in sorted(applied.events.items()):
         for kv in (event.kv for event in events if event.type == "put"):

@@ -14,8 +14,8 @@ from raftstore.verify.model import affects
 class WatchRecord:
     """One watch's request and the batches that it received.
 
-    With `start` 0, the watch starts after its first batch. Without `prev_kv`, events must not have
-    a previous version.
+    If `start` is 0, the first batch determines the start revision. Unless `prev_kv` is set, events
+    must not include a previous version.
     """
 
     key: bytes
@@ -28,7 +28,7 @@ class WatchRecord:
 
     @property
     def last(self) -> int:
-        """Return the revision up to which the watch is complete, or 0."""
+        """Return the revision of the last batch received, or 0 if there is none."""
         return self.batches[-1].revision if self.batches else 0
 
     def wants(self, event: Event) -> bool:
@@ -55,7 +55,7 @@ def check(watched: WatchRecord, applied: Applied, compacted_revision: int) -> li
 
 
 def check_current(watched: WatchRecord, revision: int) -> list[str]:
-    """Check that a watch of a store without faults has reached a recent revision."""
+    """Check that a watch has reached `revision`, as it must when no faults are active."""
     if watched.last >= revision:
         return []
     return [f"watch of {watched.key!r} is at {watched.last}, long after revision {revision}"]
@@ -67,7 +67,9 @@ def _order(batches: Sequence[WatchBatch]) -> list[str]:
         if batch.revision < last or (batch.events and batch.revision == last):
             problems.append(f"watch went from revision {last} to {batch.revision}")
         if any(event.kv.mod_revision != batch.revision for event in batch.events):
-            problems.append(f"a batch of revision {batch.revision} has events of others: {batch}")
+            problems.append(
+                f"a batch of revision {batch.revision} has events of other revisions: {batch}"
+            )
         last = batch.revision
     return problems
 

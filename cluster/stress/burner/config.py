@@ -25,7 +25,10 @@ _CONDITION = re.compile(r'\(\.conditions\.?\[\]\|select\(\.type=="([^"]+)"\)\)\.
 
 @dataclass(frozen=True)
 class Entry:
-    """An item of a job's `objects`. `fields` has kube-burner's names, with their defaults."""
+    """An item in a job's `objects` list.
+
+    `fields` holds its kube-burner settings, with defaults applied.
+    """
 
     fields: Object
     template: Template | None
@@ -47,7 +50,7 @@ class Entry:
         return manifests.documents(self.template, self._data(iteration, 0), self.allow_missing)[0]
 
     def replicas(self, iteration: int) -> range:
-        """Return the replicas that an iteration creates."""
+        """Return the numbers of the replicas that this iteration creates."""
         fields = self.fields
         is_skipped = (
             iteration if fields["runOnce"] else iteration % fields["repeatEveryNIterations"]
@@ -83,7 +86,7 @@ class Config:
 
 
 def strings(values: Mapping[str, Any]) -> dict[str, str]:
-    """Convert the values of labels, which files often leave unquoted."""
+    """Convert label values to strings, because YAML files often leave them unquoted."""
     return {key: "" if value is None else text(value) for key, value in values.items()}
 
 
@@ -92,7 +95,10 @@ def selector(labels: Mapping[str, Any]) -> str:
 
 
 def read(path: Path, overrides: Sequence[str] = ()) -> Config:
-    """The file is itself a template, of the environment variables. Raises ValueError."""
+    """Read and validate a configuration file. Raises ValueError.
+
+    The file is first rendered as a template, with the environment variables as its data.
+    """
     run_uuid = str(uuid.uuid4())
     rendered = manifests.read_template(path).render({**os.environ, "UUID": run_uuid})
     found, warnings = document.read(rendered, str(path), overrides)
@@ -163,7 +169,10 @@ def _entry(
 
 
 def _status_test(key: str, value: str) -> readiness.Test:
-    """Support the two common forms of jq expression."""
+    """Build a readiness check from a `customStatusPaths` entry.
+
+    Only the two common forms of jq expression are supported.
+    """
     if condition := _CONDITION.fullmatch(key.replace(" ", "")):
         return lambda obj: (meta.condition(obj, condition[1]) or {}).get(condition[2]) == value
     if not _PATH.fullmatch(key):

@@ -23,7 +23,7 @@ PREFIX = "kube-burner.io/"
 
 @dataclass(frozen=True)
 class Slot:
-    """Identifies one object of a job. `document` counts the objects in a template."""
+    """Identifies one object of a job. `document` is the object's index within its template."""
 
     iteration: int
     index: int
@@ -112,7 +112,7 @@ class Creation:
             self._created[slot] = resource, {"kind": resource.kind, "metadata": identity}
 
     def _groups(self) -> dict[tuple[int, Resource], list[Slot]]:
-        """Return the slots of each entry and resource, oldest first."""
+        """Group the slots by entry and resource, oldest first."""
         groups = defaultdict(list)
         for slot, (resource, _) in self._created.items():
             groups[slot.index, resource].append(slot)
@@ -154,7 +154,11 @@ class Creation:
                 return
 
     def _choose(self, mode: str, percent: int) -> tuple[list[Slot], list[str]]:
-        """Return the oldest objects of each kind, or adjacent namespaces with their objects."""
+        """Choose the objects to replace in one churn cycle.
+
+        Depending on `mode`, these are the oldest objects of each kind, or consecutive namespaces
+        with all their objects.
+        """
 
         def share(items: Sequence[object]) -> int:
             return min(len(items), max(1, len(items) * percent // 100))

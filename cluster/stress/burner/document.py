@@ -1,4 +1,4 @@
-"""Turns the text of a kube-burner configuration into a checked document with defaults. Pure."""
+"""Parses and validates a kube-burner configuration, and applies its defaults. Does no I/O."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ _SECTIONS = ("global", "jobs", "objects", "churnConfig", "measurements", "thresh
 
 
 def read(text: str, path: str, overrides: Sequence[str]) -> tuple[Object, list[str]]:
-    """Return the document, with durations in seconds, and warnings. Raises ValueError."""
+    """Parse a configuration, and return the document and any warnings.
+
+    Durations are converted to seconds. Raises ValueError if the configuration is invalid.
+    """
     data = text.encode()
     # kube-burner reads `n` and `y` as strings, unlike Kubernetes.
     loaded = config_files.load(data, path, yaml_1_1=True)
@@ -53,7 +56,7 @@ def read(text: str, path: str, overrides: Sequence[str]) -> tuple[Object, list[s
 
 
 def _override(document: Object, override: str) -> None:
-    """Apply `jobs.0.qps=5`."""
+    """Apply one `--set` override, such as `jobs.0.qps=5`, to the document."""
     field, equals, text = override.partition("=")
     *parents, last = field.split(".")
     parent: Any = document
@@ -69,7 +72,7 @@ def _override(document: Object, override: str) -> None:
 
 
 def _sections(section: Any, field: str = "") -> Iterator[tuple[str, Object]]:
-    """Yield each mapping that has fields of kube-burner's, with the prefix of its fields."""
+    """Recursively yield each section of the configuration, together with its field path."""
     if not isinstance(section, dict):
         return
     yield field, section

@@ -24,7 +24,7 @@ Request = Callable[[], Coroutine[Any, Any, object]]
 
 
 class JobFailed(Exception):
-    """The message is the reason for a Failed verdict."""
+    """A job has failed. The message becomes the reason for the Failed verdict."""
 
 
 class Execution:
@@ -80,7 +80,10 @@ class Execution:
     async def wait_ready(
         self, entry: Entry, resource: Resource, labels: str, namespace: str = ""
     ) -> None:
-        """Wait for the objects with these labels, or for those that `waitOptions` names."""
+        """Wait until the objects with these labels are ready.
+
+        If the entry's `waitOptions` select other objects, wait for those objects instead.
+        """
         options = entry.fields["waitOptions"]
         if options["kind"]:
             resource = await self.session.resource(options["apiVersion"] or "v1", options["kind"])

@@ -1,4 +1,4 @@
-"""The workload of a kube-burner configuration: runs its jobs in order, and judges them."""
+"""Runs the jobs of a kube-burner configuration in order, and evaluates their results."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ METRICS: Mapping[str, Callable[[Sequence[float]], float]] = {
 
 
 class Jobs:
-    """See `runner.Workload`. A pod belongs to the job during which it appears."""
+    """A `runner.Workload` that runs kube-burner jobs.
+
+    Each pod is attributed to the job that was running when the pod appeared.
+    """
 
     def __init__(self, config: Config, profile: Profile) -> None:
         self._config, self._profile = config, profile

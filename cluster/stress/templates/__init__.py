@@ -1,4 +1,4 @@
-"""A bounded subset of Go's text/template and of the Sprig functions. Pure."""
+"""A subset of Go's text/template and of the Sprig functions, with resource limits."""
 
 from cluster.stress.templates.rendering import Template
 from cluster.stress.templates.syntax import TemplateError

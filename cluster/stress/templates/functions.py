@@ -21,7 +21,7 @@ _VERB = re.compile(r"%([-+0 ]*\d{0,4}(?:\.\d{1,2})?)(.?)")
 
 
 def bounded(value: Any) -> Any:
-    """Return a function's result. Raises ValueError if the result is too large."""
+    """Return `value` unchanged, or raise ValueError if it exceeds the size limit."""
     size, waiting = 0, [value]
     while waiting:
         item = waiting.pop()
@@ -51,7 +51,7 @@ def text(value: Any) -> str:
 
 
 def _integer(value: Any) -> int:
-    """Sprig's arithmetic accepts strings, and reads anything that is not a number as 0."""
+    """Convert a value to an integer as Sprig does: strings are parsed, and non-numbers become 0."""
     try:
         return int(value)
     except (ValueError, TypeError):
@@ -63,7 +63,7 @@ def _arithmetic(combine: Callable[[int, int], int]) -> Callable[..., int]:
 
 
 def _divide(one: int, other: int) -> int:
-    """Go rounds towards zero."""
+    """Divide two integers, rounding towards zero as Go does."""
     return abs(one) // abs(other) * (1 if (one < 0) == (other < 0) else -1)
 
 
@@ -78,7 +78,7 @@ def _comparison(holds: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]
 
 
 def _print(*values: Any) -> str:
-    """Go adds a space between two operands if neither is a string."""
+    """Concatenate values like Go's `print`, with a space between two non-string operands."""
     return "".join(
         " " * (not isinstance(before, str) and not isinstance(value, str)) + text(value)
         for before, value in pairwise(("", *values))

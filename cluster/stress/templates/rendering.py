@@ -24,7 +24,10 @@ Scope = ChainMap[str, Any]
 
 
 class Template:
-    """Raises TemplateError. `libraries` provide further named templates."""
+    """A parsed Go template. `libraries` provide additional named templates.
+
+    Parsing and rendering raise TemplateError.
+    """
 
     def __init__(self, source: str, path: str, libraries: Sequence[Template] = ()) -> None:
         self.path = path

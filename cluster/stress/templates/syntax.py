@@ -35,7 +35,7 @@ class Literal:
 
 @dataclass(frozen=True)
 class Reference:
-    """Fields of a variable, of the dot (`"."`) or of a pipeline's result."""
+    """A chain of field accesses on a variable, the dot (`"."`) or the result of a pipeline."""
 
     base: str | Pipeline
     fields: list[str]
@@ -53,7 +53,7 @@ class Pipeline:
 
 @dataclass
 class Node:
-    """`kind` is text, value, if, with, range, template or define."""
+    """A node of the syntax tree. `kind` is text, value, if, with, range, template or define."""
 
     kind: str
     place: str
@@ -70,7 +70,7 @@ Piece = tuple[str, str | deque[str]]
 
 
 def parse(source: str, path: str) -> list[Node]:
-    """Raises TemplateError."""
+    """Parse a template into a list of nodes. Raises TemplateError."""
     nodes, closing = _block(_pieces(source, path), 0)
     if closing:
         raise TemplateError(f"{closing[0]}: unexpected {{{{{closing[1][0]}}}}}")
@@ -102,7 +102,7 @@ def _pieces(source: str, path: str) -> Iterator[Piece]:
 
 
 def _block(pieces: Iterator[Piece], depth: int) -> tuple[list[Node], tuple[str, deque[str]] | None]:
-    """Return the nodes up to the next `else` or `end`, and that action."""
+    """Parse nodes up to the next `else` or `end`, and return them with the closing action."""
     nodes = []
     for place, piece in pieces:
         if isinstance(piece, str):

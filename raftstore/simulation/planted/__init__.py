@@ -1,4 +1,4 @@
-"""Planted bugs. Each breaks one rule, and the simulation must detect it."""
+"""Deliberate bugs for testing the simulation. Each breaks one rule, and must be detected."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ PLANTED: dict[str, Patch] = {
 
 @contextlib.contextmanager
 def planted(name: str) -> Iterator[None]:
-    """Plant a bug for the duration of the context."""
+    """Inject the named bug for the duration of the `with` block."""
     with PLANTED[name]():
         yield

@@ -10,7 +10,9 @@ from raftstore.raft import consensus, core, engine, node
 
 
 def _stock_truncation(original: Any) -> Any:
-    """Treat every repeated entry as a conflict. The check for committed entries stays."""
+    """Inject a bug that treats entries the log already has as conflicts, unless they are
+    committed.
+    """
 
     def skip_present(log: Any, commit_index: int, previous: Any, entries: Any) -> Any:
         moved, _ = original(log, commit_index, previous, ())

@@ -1,4 +1,4 @@
-"""Switches off our overrides of PySyncObj. No setting of a real member leads here."""
+"""Disables our overrides of PySyncObj in simulations. A production member cannot enable this."""
 
 from __future__ import annotations
 

@@ -189,8 +189,8 @@ def test_a_backup_that_is_cut_off_or_changed_is_refused_and_leaves_nothing(
     damaged = tmp_path / "damaged.db"
     for content, said in [
         (whole[:-100], "no checksum"),
-        (whole[:-512], "checksum is another"),
-        (whole[:middle] + b"!" + whole[middle + 1 :], "checksum is another"),
+        (whole[:-512], "checksum does not match"),
+        (whole[:middle] + b"!" + whole[middle + 1 :], "checksum does not match"),
         (b"", "no checksum"),
         (b"x" * 1000, "no checksum"),
     ]:
@@ -204,10 +204,10 @@ def test_what_is_no_database_of_etcd_is_refused(tmp_path: pathlib.Path) -> None:
     revision = records._REVISION.pack(2, b"_", 0)
     for number, (buckets, said) in enumerate(
         [
-            ({b"other": []}, "no database of etcd"),
-            ({records.KEYS: [(b"short", b"")]}, "is no revision"),
+            ({b"other": []}, "not an etcd database"),
+            ({records.KEYS: [(b"short", b"")]}, "is not a valid revision"),
             ({records.KEYS: [(revision, b"\xff\xff")]}, "damaged"),
-            ({records.KEYS: [(revision, b"\x0a\x01k\x18\x03\x20\x01")]}, "of another one"),
+            ({records.KEYS: [(revision, b"\x0a\x01k\x18\x03\x20\x01")]}, "of a different revision"),
             ({records.KEYS: [(revision, b"")]}, "without a key"),
             ({records.KEYS: [], records.USERS: [(b"u", b"\xff")]}, "damaged"),
         ]

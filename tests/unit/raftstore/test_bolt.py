@@ -139,7 +139,7 @@ def test_pages_that_refer_in_a_circle_are_told(tmp_path: pathlib.Path) -> None:
     ]
     (branch,) = branches
     file.write_at(branch * 4096, pages.encode_branch(branch, [(b"\0", branch)]))
-    with pytest.raises(DamagedFile, match="circle"):
+    with pytest.raises(DamagedFile, match="cycle"):
         list(bolt.items(b"key"))
     with pytest.raises(DamagedFile, match="too deep"):
         bolt.last(b"key")

@@ -114,7 +114,7 @@ def test_a_damaged_identity_is_refused_and_can_be_replaced(damage: int) -> None:
 def test_a_log_without_an_identity_is_refused() -> None:
     disk = new_disk()
     disk.open("/data/wal/1.wal", create=True)
-    with pytest.raises(CorruptLog, match="whose"):
+    with pytest.raises(CorruptLog, match="identity file is missing"):
         begin(disk)
 
 

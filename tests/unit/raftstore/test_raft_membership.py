@@ -147,7 +147,7 @@ def test_only_one_change_is_under_way_at_a_time(cluster: Any) -> None:
     a = net.elect("A")
     net.connect_only("A", "BC")
     first = change(a, adding("D"))
-    with pytest.raises(UnhealthyCluster, match="under way"):
+    with pytest.raises(UnhealthyCluster, match="in progress"):
         change(a, removing("B"))
     net.connect_only("ABC")
     net.run()

@@ -138,7 +138,10 @@ def test_a_complete_watch_is_accepted(applied: Applied) -> None:
         ([BATCHES[0], BATCHES[2], BATCHES[1], *BATCHES[3:]], "went from revision 3 to 2"),
         ([*BATCHES[:2], WatchBatch(4, ())], "missing [3, 4]"),
         ([*BATCHES[:2], WatchBatch(3, [Event("put", SECOND)])], "prev_kv None"),
-        ([BATCHES[0], WatchBatch(3, [*BATCHES[1].events, *BATCHES[2].events])], "of others"),
+        (
+            [BATCHES[0], WatchBatch(3, [*BATCHES[1].events, *BATCHES[2].events])],
+            "of other revisions",
+        ),
     ],
 )
 def test_a_watch_that_breaks_a_promise_is_reported(

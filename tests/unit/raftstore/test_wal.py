@@ -131,11 +131,11 @@ def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
     wal = _filled(memory_disk)
     memory_disk.fails = True
     wal.append((b"x", 11, 1))
-    with pytest.raises(OSError, match="must not go on"):
+    with pytest.raises(OSError, match="cannot keep using it"):
         wal.sync()
     memory_disk.fails = False
     wal.append((b"y", 12, 1))
-    with pytest.raises(OSError, match="must not go on"):
+    with pytest.raises(OSError, match="cannot keep using it"):
         wal.sync()
     assert wal.durable_index == 10
     memory_disk.crash()
@@ -145,7 +145,7 @@ def test_a_failed_sync_is_not_tried_again(memory_disk: Any) -> None:
 def test_a_full_disk_is_told_and_nothing_durable_is_lost(memory_disk: Any) -> None:
     wal = _filled(memory_disk)
     memory_disk.is_full = True
-    with pytest.raises(OSError, match="disk is full: make room") as caught:
+    with pytest.raises(OSError, match="disk is full: free some space") as caught:
         _append(wal, range(11, 100))
     assert caught.value.errno == errno.ENOSPC
     durable_index = wal.durable_index
