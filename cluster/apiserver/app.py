@@ -107,10 +107,10 @@ class VirtualResource(Protocol):
 
 
 class App:
-    """Handles requests.
+    """The API server's request handler.
 
-    `pages` serve non-resource paths, and return None for other paths. `questions` are the virtual
-    resources.
+    `pages` are the handlers for non-resource paths, and each returns None for a path that it does
+    not serve. `questions` are the virtual resources, such as TokenReview.
     """
 
     def __init__(
@@ -185,7 +185,10 @@ class App:
     async def _turn(
         self, request: Request, target: Target | None, asked: attributes.Attributes
     ) -> Ticket:
-        """Wait for priority and fairness, and record the wait. Raises Overloaded."""
+        """Wait until API Priority and Fairness admits the request, and record the waiting time.
+
+        Raises Overloaded if the request is rejected.
+        """
         clock = self._context.seams.clock
         began_s = clock.now()
         try:
@@ -194,7 +197,7 @@ class App:
             request.waits_s.append(clock.now() - began_s)
 
     def _width(self, target: Target | None) -> int:
-        """Return the number of seats that a request takes. Long lists take more."""
+        """Return the number of priority and fairness seats for a request. Long lists take more."""
         if target is None or target.verb not in ("list", "watch", "deletecollection"):
             return 1
         served = self._context.served.get(target.resource_key)
@@ -376,14 +379,14 @@ def _finished(request: Request, response: Response) -> Response:
 
 
 def _starting() -> status.ApiError:
-    """Return the 503 for a server that knows neither permissions nor objects yet."""
+    """Return the 503 error for requests that arrive before the server's caches have synced."""
     error = status.service_unavailable("the server is starting")
     error.status["details"] = {"retryAfterSeconds": errors.RETRY_AFTER_S}
     return error
 
 
 def _leave_with_stream(request: Request, ticket: Ticket) -> None:
-    """Release a watch's seats once its response starts."""
+    """Arrange for a watch to release its priority and fairness seats when its response starts."""
     opened = request.open_stream
 
     def open_stream(status: int, headers: Headers) -> Stream:
@@ -394,7 +397,7 @@ def _leave_with_stream(request: Request, ticket: Ticket) -> None:
 
 
 def _shortened(texts: Sequence[str]) -> Iterator[str]:
-    """Format warnings as headers. If they are too long in total, truncate and drop some."""
+    """Format warnings as header values, truncating and dropping some if the total is too long."""
     too_long, written = sum(map(len, texts)) > MAX_WARNINGS_CHARS, 0
     for text in texts:
         if written >= MAX_WARNINGS_CHARS:
@@ -410,7 +413,7 @@ def _quoted(text: str) -> str:
 
 
 def _fenced(served: ServedResource, request: Request) -> ServedResource:
-    """Fence a leader's request, so that its writes fail once the named term is over."""
+    """Apply a request's fencing header, so that its writes fail after the leader's term ends."""
     named = request.headers.get(fencing.HEADER.lower())
     if named is None:
         return served

@@ -23,7 +23,10 @@ from raftstore.types import Store
 
 
 class AuxStorage:
-    """`client` is connected to the auxiliary store, and `main` to the main store."""
+    """An API server's access to the auxiliary store, which holds Events and Leases.
+
+    `client` is connected to the auxiliary store, and `main` is connected to the main store.
+    """
 
     def __init__(
         self, client: Store, main: Store, seams: Seams, settings: ApiServerSettings
@@ -48,13 +51,13 @@ class AuxStorage:
         return keys.prefix(resource) in self._prefixes
 
     def take_caches(self, caches: Mapping[str, ResourceCache]) -> dict[str, ResourceCache]:
-        """Feed the caches of this store's resources, and return the other caches."""
+        """Attach the caches of auxiliary resources to this store's feed, and return the others."""
         own = {prefix: cache for prefix, cache in caches.items() if prefix in self._prefixes}
         self.feed = Feed(self.store, self._seams, own)
         return {prefix: cache for prefix, cache in caches.items() if prefix not in own}
 
     def environment(self, main: Environment, quotas: Callable[[Progress], Quotas]) -> Environment:
-        """Return the environment of this store's registries."""
+        """Return the dependencies for the registries whose objects are in the auxiliary store."""
         split = aux_store.SplitStore(self.store, main.store, self._prefixes, self._copies)
         return dataclasses.replace(
             main,
@@ -72,7 +75,11 @@ class AuxStorage:
 
 
 class _AlwaysFresh:
-    """Lets a quota's recount wait for this store, given a revision of the main store."""
+    """Adapts the auxiliary store's feed for quota recounts.
+
+    A recount waits for a revision of the main store, which has no meaning here, so this class waits
+    for the auxiliary store's latest revision instead.
+    """
 
     def __init__(self, feed: Feed) -> None:
         self._feed = feed

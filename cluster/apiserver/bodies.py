@@ -52,9 +52,9 @@ def field_validation(request: Request) -> str:
 
 
 def read(request: Request, api_version: str, kind: str, form: Kind | None = None) -> Object:
-    """Decode the body as this kind, then check, prune and default it.
+    """Decode the request body as the given kind, check its schema, prune it and apply defaults.
 
-    `form` describes a kind that is not built in.
+    `form` is the schema of a custom resource, or None for a built-in kind.
     """
     media_type = body_type(request.headers.get("content-type", ""))
     if media_type == PROTOBUF and form is not None:
@@ -85,9 +85,10 @@ def decode(body: bytes, media_type: str, kind: str) -> Object:
 
 
 def require_kind(obj: Object, api_version: str, kind: str) -> None:
-    """Raise a 400 if the object's kind or apiVersion differs from the path's.
+    """Raise a 400 if the object's kind or apiVersion does not match the request path.
 
-    As in upstream's decoder, missing ones default to the path's. The Python client omits both.
+    As in upstream's decoder, a missing kind or apiVersion is taken from the path. The Python client
+    omits both fields.
     """
     for field, expected in (("kind", kind), ("apiVersion", api_version)):
         if obj.get(field) in (None, ""):
@@ -115,9 +116,10 @@ def conform(
     *,
     applied: bool = False,
 ) -> Object:
-    """Check and prune an object as `checked` does, and fill in defaults. Raises SchemaMismatch.
+    """Check an object against its schema, prune unknown fields and apply defaults.
 
-    If `parts` is given, only these top-level fields can differ from the stored object.
+    Raises SchemaMismatch. If `parts` is given, it lists the only top-level fields that can differ
+    from the stored object.
     """
     managers = _without_managers(obj)
     if parts is None or form is not None:
@@ -132,7 +134,10 @@ def conform(
 def _conform_parts(
     request: Request, obj: Object, doubles: list[str], parts: frozenset[str]
 ) -> None:
-    """Check only these fields. Defaults that depend on several fields use the whole object."""
+    """Check only the top-level fields in `parts`.
+
+    Defaults that depend on several fields are still computed from the whole object.
+    """
     looked_at = {*parts, "kind", "apiVersion"}
     part = {name: value for name, value in obj.items() if name in looked_at}
     omitempty.drop(part, checked(request, part, doubles).merge_type, looked_at)
@@ -163,7 +168,7 @@ def deduplicate_owners(request: Request, obj: Object, when: str = "") -> None:
 
 
 def require_name(obj: Object, name: str) -> None:
-    """Raise 400 unless the object has the name that the URL has."""
+    """Raise a 400 unless the object's name matches the name in the URL."""
     given = obj["metadata"].get("name")
     if not given:
         text = f"({name} based on URL) was undeterminable: name must be provided"
@@ -201,7 +206,10 @@ def typed(obj: Object, form: Kind | None = None) -> Kind:
 
 
 def report(request: Request, findings: list[str]) -> None:
-    """Report findings: Strict raises SchemaMismatch, Warn adds warnings, Ignore does nothing."""
+    """Report unknown or duplicate fields according to the request's fieldValidation mode.
+
+    Strict raises SchemaMismatch, Warn adds warnings, and Ignore does nothing.
+    """
     if not findings:
         return
     mode = field_validation(request)

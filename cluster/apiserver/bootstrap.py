@@ -32,7 +32,7 @@ async def ensure(
     cidr: str,
     name_servers: Sequence[str] = (),
 ) -> None:
-    """Create the missing objects. Several servers may do this concurrently.
+    """Create any missing bootstrap objects. Several servers may do this concurrently.
 
     `cidr` and `name_servers` have one entry per IP family.
     """
@@ -48,7 +48,7 @@ async def ensure(
 
 
 async def _ensure_name_server(served: ServedResource, addresses: Sequence[str]) -> None:
-    """Create the kube-dns Service, which configurations such as nginx's `resolver` name."""
+    """Create the kube-dns Service, which some workloads, such as nginx, refer to by name."""
     try:
         await _ensure(served, _name_server(addresses))
     except ApiError as error:  # In an older cluster, another Service may have the address.

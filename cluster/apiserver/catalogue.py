@@ -14,7 +14,10 @@ Source = Callable[[str], Awaitable[None]]
 
 
 class Catalogue:
-    """The resources by key, such as "v1/pods". `generation` changes whenever they do."""
+    """The served resources, indexed by a key such as "v1/pods".
+
+    `generation` changes whenever a resource is added, changed or removed.
+    """
 
     def __init__(self) -> None:
         self._served: dict[str, ServedResource] = {}
@@ -71,10 +74,10 @@ class Catalogue:
             listener()
 
     def follow(self, catch_up: Source, settled: Callable[[], Awaitable[None]]) -> None:
-        """Register the hooks that prevent stale results.
+        """Register the callbacks that bring the catalogue up to date with the CRDs.
 
-        `catch_up(key)` is awaited before a resource is reported missing, and `settled()` before
-        discovery.
+        `catch_up(key)` is awaited before a resource is reported as missing. `settled()` is awaited
+        before a discovery document is served.
         """
         self._catch_up, self._settled = catch_up, settled
 
@@ -84,7 +87,7 @@ class Catalogue:
             await self._settled()
 
     async def find(self, key: str) -> ServedResource | None:
-        """Return a resource, catching up with the store if it is unknown, or None."""
+        """Return a served resource, or None. For an unknown key, first catch up with the store."""
         served = self._served.get(key)
         if served is None and self._catch_up is not None:
             await self._catch_up(key)

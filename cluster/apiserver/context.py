@@ -36,7 +36,10 @@ class Watches(set[Any]):
 
 @dataclass(frozen=True)
 class Context:
-    """The server's components. `draining` is set at shutdown, and `issuer` signs tokens."""
+    """The server components that handlers use.
+
+    The `draining` event is set at shutdown, and `issuer` signs service account tokens.
+    """
 
     seams: Seams
     catalogue: Catalogue
@@ -83,7 +86,7 @@ class Call:
     def encoder(self, printer: Printer | None = None, typed: bool = False) -> ResponseEncoder:
         """Return the response encoder. Raises a 406 if no acceptable format is available.
 
-        `typed` means that the response is a built-in type regardless of the resource.
+        Set `typed` if the response is a built-in type even for a custom resource.
         """
         messages = TYPED if typed or self.served.form is None else CUSTOM
         accept = self.request.headers.get("accept", "")
@@ -95,7 +98,7 @@ class Call:
         )
 
     async def read_body(self) -> Object:
-        """Decode the body as this resource, checked, pruned and defaulted."""
+        """Decode the body as an object of this resource, check it, prune it and apply defaults."""
         resource = self.resource
         return await offload.compute(
             bodies.read, self.request, resource.api_version, resource.kind, self.served.form
@@ -108,7 +111,7 @@ class Call:
             bodies.deduplicate_owners(self.request, new, " after mutating admission happens")
 
     async def connect(self, options: Object) -> None:
-        """Run both admission phases for a connection."""
+        """Run mutating and validating admission for a CONNECT request, such as exec."""
         await self.context.admission.run(self._review("connect", options, None))
 
     async def validate(self, operation: Operation, new: Object | None, old: Object | None) -> None:
@@ -132,7 +135,7 @@ class Call:
         )
 
     def validator(self, operation: Operation) -> Validator:
-        """Return validating admission as a callback, which a registry runs after its own rules."""
+        """Return a callback that runs validating admission after the registry's own validation."""
         return lambda new, old: self.validate(operation, new, old)
 
     def _review(self, operation: Operation, new: Object | None, old: Object | None) -> Review:

@@ -18,7 +18,10 @@ T = TypeVar("T")
 
 
 class Deadlines:
-    """Cancels overdue requests. They share one timer, since nearly all finish long before it."""
+    """Cancels requests that exceed their timeout.
+
+    All requests share one timer, because nearly all of them finish long before their deadline.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

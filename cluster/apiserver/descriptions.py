@@ -1,7 +1,8 @@
 """The descriptions of types and fields that `kubectl explain` shows.
 
-The schema tables contain no prose. It comes from the docstrings of `lightkube-models`, which are
-generated from upstream's documents. Those files are parsed as text and never imported.
+The schema tables contain no descriptions. They come from the docstrings of `lightkube-models`,
+which are generated from upstream's documentation. That package's files are parsed as text and never
+imported.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def _installed() -> Path:
 
 
 def _read(module: Path) -> Mapping[str, Description]:
-    """Parse a module's descriptions by kind, or return none if it does not exist."""
+    """Parse the descriptions in a `lightkube-models` file, by kind. A missing file has none."""
     if not module.is_file():
         return {}
     return {kind: _parse(text) for kind, text in _CLASS.findall(module.read_text(encoding="utf-8"))}

@@ -1,7 +1,7 @@
-"""Encodes responses as JSON, YAML or protobuf. Objects are stored as JSON, so that is free.
+"""Encodes responses as JSON, YAML or protobuf.
 
-A protobuf watch uses upstream's framing: a 4-byte big-endian length and a WatchEvent, whose object
-has its own envelope.
+Objects are stored as JSON, so JSON responses need no conversion. A protobuf watch uses upstream's
+framing: a 4-byte big-endian length followed by a WatchEvent, whose object has its own envelope.
 """
 
 from __future__ import annotations
@@ -30,6 +30,9 @@ def event(type_: str, obj: Object, encoding: str) -> bytes:
 
 
 def reply(request: Request, code: int, obj: Object) -> Response:
-    """Respond with a Status or a similar object. It never fails with a 406, as the work is done."""
+    """Build a response that contains a Status or a similar object.
+
+    This never fails with a 406, because the request has already been executed.
+    """
     encoding = plain_encoding(request.headers.get("accept", ""))
     return Response(code, encode(obj, encoding), encoding)

@@ -1,4 +1,4 @@
-"""Reads a Service's ready endpoints from its EndpointSlices. Pure."""
+"""Reads a Service's ready endpoints from its EndpointSlices."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ REJECTED = "the server rejected our request due to an error in our request"
 
 
 def to_api_error(error: Exception) -> ApiError:
-    """Convert an exception to an ApiError. An unknown outcome is always a timeout."""
+    """Convert an exception to an ApiError. A write with an unknown outcome becomes a timeout."""
     if isinstance(error, ApiError):
         return error
     if isinstance(error, machinery.PatchError):

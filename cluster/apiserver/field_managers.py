@@ -12,7 +12,10 @@ MAX_NAME_CHARS = 128
 
 
 def name_of(request: Request) -> str:
-    """Return `fieldManager`, or else the user agent's first name. Raises a 422 if invalid."""
+    """Return the request's field manager. Raises a 422 if the name is invalid.
+
+    The name comes from the `fieldManager` parameter, or else from the start of the User-Agent.
+    """
     given = request.parameter("fieldManager")
     if not given:
         program = request.headers.get("user-agent", "").partition("/")[0]
@@ -29,13 +32,13 @@ def name_of(request: Request) -> str:
 
 
 def refused(reason: str, message: str, field: str) -> status.ApiError:
-    """Build a 422 for a request parameter."""
+    """Build a 422 error for an invalid request parameter."""
     cause = status.Cause(reason, message, field)
     return status.invalid("PatchOptions.meta.k8s.io", "", [cause])
 
 
 def writer(call: Call) -> Writer:
-    """Return the writer of a call, with the fields that its subresource lets it own."""
+    """Return a request's field manager, with the fields that it may own through its subresource."""
     subresource, strategy = call.target.subresource, call.registry.strategy
     return Writer(
         name_of(call.request),
@@ -47,9 +50,10 @@ def writer(call: Call) -> Writer:
 
 
 def track(call: Call, new: Object, old: Object | None) -> None:
-    """Update the managedFields of a new (`old` is None) or changed object in place.
+    """Update an object's managedFields in place. `old` is None for a new object.
 
-    Lists whose items lack keys cannot be tracked. Validation decides whether they are allowed.
+    If list items lack their merge keys, the change is not tracked. Validation later decides whether
+    the object is acceptable.
     """
     try:
         sent = call.registry.strategy.as_sent(new)

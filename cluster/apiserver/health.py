@@ -32,10 +32,10 @@ _REGISTERED = (
 
 
 def of_start(following: Check, bootstrapped: Check, registered: Check) -> dict[str, Check]:
-    """Map kube-apiserver's startup checks to ours.
+    """Return the startup health checks under kube-apiserver's names.
 
-    Ours report that the caches are filled, the bootstrap objects exist and the API groups are
-    registered.
+    The three underlying checks report whether the caches have synced, the bootstrap objects exist,
+    and the API groups are registered.
     """
     steps = ((_FOLLOWING, following), (_BOOTSTRAPPED, bootstrapped), (_REGISTERED, registered))
     found = {f"poststarthook/{name}": check for names, check in steps for name in names}
@@ -43,14 +43,20 @@ def of_start(following: Check, bootstrapped: Check, registered: Check) -> dict[s
 
 
 class HealthPages:
-    """Serves /livez and /healthz from `alive`, /readyz with further checks, and /metrics/slis."""
+    """Serves /livez, /healthz, /readyz and /metrics/slis.
+
+    /livez and /healthz run the `alive` checks, and /readyz runs additional checks.
+    """
 
     def __init__(self, alive: Checks, ready: Checks) -> None:
         self._metrics = HealthMetrics()
         self._pages = {"livez": alive, "readyz": {**alive, **ready}, "healthz": alive}
 
     def answer(self, request: Request) -> Response | None:
-        """Return None for other paths. `?verbose` lists the checks; `/readyz/NAME` runs one."""
+        """Serve a health endpoint, or return None for other paths.
+
+        `?verbose` lists the checks, and `/readyz/NAME` runs a single check.
+        """
         if request.path.rstrip("/") == "/metrics/slis":
             for name, every in self._pages.items():
                 self._failures(name, every)

@@ -22,17 +22,23 @@ DURATION_S, RENEW_S = 3600, 10.0
 
 
 class IdentityLease:
-    """Renews this server's Lease every RENEW_S and deletes expired ones. Call `refresh` often."""
+    """Renews this API server's identity Lease, and deletes the expired Leases of other servers.
+
+    Call `refresh` frequently. It renews the Lease once every RENEW_S seconds.
+    """
 
     def __init__(self, served: ServedResource, seams: Seams, server: str) -> None:
-        """`served` is the Lease resource, and `server` is the name of this server."""
+        """Create the Lease manager.
+
+        `served` is the Lease resource, and `server` is this server's name.
+        """
         self._registry, self._seams, self._server = served.registry, seams, server
         self.name = name_of(server)
         self._holder = f"{self.name}_{seams.randomness.randbytes(16).hex()}"
         self._renewed_s = float("-inf")
 
     async def refresh(self) -> None:
-        """Raises ApiError and StoreError."""
+        """Renew the Lease if it is due. Raises ApiError or StoreError on failure."""
         now_s = self._seams.clock.now()
         if now_s - self._renewed_s < RENEW_S:
             return

@@ -1,7 +1,7 @@
-"""Remembers server-side applies that changed nothing.
+"""Remembers the server-side apply requests that changed nothing.
 
-GitOps tools and operators send the same configuration again and again. As long as the object keeps
-its revision, the result of merging and validating it stays the same too.
+GitOps tools and operators send the same configuration repeatedly. As long as the object's revision
+is unchanged, merging and validating the configuration gives the same result.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ MAX_REMEMBERED = 20_000
 
 
 class IdleApplies:
-    """Maps the digest of a request to the revision that it left unchanged.
+    """Maps the digest of a no-op apply request to the object's revision at that time.
 
-    An instance belongs to one schema: a changed CRD is served with a new one.
+    An instance is valid for one schema only. When a CRD changes, its resource gets a new instance.
     """
 
     def __init__(self) -> None:
@@ -36,7 +36,7 @@ class IdleApplies:
 
 
 def _digest(request: Request) -> bytes:
-    """Hash everything that the merge depends on. The query has the manager and the options."""
+    """Hash a request's path, query and body, which together determine the result of an apply."""
     digest = hashlib.blake2b(repr((request.path, request.query)).encode(), digest_size=16)
     digest.update(request.body)
     return digest.digest()

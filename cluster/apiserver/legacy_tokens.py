@@ -1,4 +1,4 @@
-"""Records the day on which a Secret's token was last used, in upstream's label on the Secret.
+"""Records the date on which a legacy token was last used, in a label on its Secret.
 
 A ConfigMap records when tracking began. The controller that deletes unused tokens needs that date.
 """
@@ -24,7 +24,7 @@ LAST_USED = "kubernetes.io/legacy-token-last-used"
 
 
 class LegacyTokenUse:
-    """Records uses in the background, with at most one write per Secret and day."""
+    """Records the use of legacy tokens in the background, at most once per Secret per day."""
 
     def __init__(self, seams: Seams, served: Mapping[str, ServedResource]) -> None:
         self._seams, self._served = seams, served

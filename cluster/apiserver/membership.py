@@ -28,7 +28,10 @@ Address = tuple[str, int]
 
 
 class Membership:
-    """Call `refresh` every REFRESH_S, and `leave` before stopping."""
+    """Registers this API server as an endpoint of the `kubernetes` Service.
+
+    Call `refresh` every REFRESH_S seconds, and call `leave` before stopping.
+    """
 
     def __init__(
         self, store: Store, seams: Seams, served: Mapping[str, ServedResource], own: Address
@@ -99,7 +102,7 @@ async def _create(served: ServedResource, wanted: dict[str, Any]) -> None:
 
 
 def endpoints(live: Sequence[Address]) -> dict[str, Any]:
-    """Build one subset per port, like upstream's lease endpoint reconciler."""
+    """Build the Endpoints object with one subset per port, like upstream's lease reconciler."""
     subsets = [
         {
             "addresses": [{"ip": host} for host, p in sorted(live) if p == port],
@@ -116,7 +119,10 @@ def endpoints(live: Sequence[Address]) -> dict[str, Any]:
 
 
 def slice_of(live: Sequence[Address]) -> dict[str, Any]:
-    """Build the EndpointSlice. It has one port list, so it covers the most common port."""
+    """Build the EndpointSlice of the live API servers.
+
+    A slice has a single port list, so it includes only the servers on the most common port.
+    """
     ports = [port for _, port in live]
     port = max(sorted(set(ports)), key=ports.count) if ports else 0
     hosts = sorted(host for host, p in live if p == port)

@@ -17,7 +17,7 @@ DURATION, OWN = "apiserver_request_duration_seconds", "apiserver_request_sli_dur
 
 
 class Metrics:
-    """Counters of requests, their durations, and gauges that handlers keep up to date."""
+    """The API server's request counts, request durations and gauges."""
 
     def __init__(self) -> None:
         self.watchers = 0

@@ -1,4 +1,4 @@
-"""Content negotiation from the Accept and Content-Type headers (pure)."""
+"""Content negotiation based on the Accept and Content-Type headers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ UNTYPED = frozenset[str]()
 
 @dataclass(frozen=True, slots=True)
 class ResponseFormat:
-    """The format of a response. `shape` is "" for the object itself, or one of SHAPES."""
+    """The format of a response.
+
+    `shape` is "" for the object itself, or an alternative representation such as "Table".
+    """
 
     shape: str = ""
     version: str = "v1"
@@ -41,11 +44,11 @@ class ResponseFormat:
 
 @lru_cache(maxsize=256)
 def wanted(accept: str, tables: bool = True, messages: frozenset[str] = TYPED) -> ResponseFormat:
-    """Choose the best acceptable format. Responds with 406 if there is none. JSON is the
-    default.
+    """Choose the response format from an Accept header. Raises a 406 if none is acceptable.
 
-    `messages` lists the shapes that have a protobuf form. For whole objects, JSON is preferred if
-    the client accepts both: JSON is stored, whereas protobuf must be encoded for each reader.
+    The default is JSON. `messages` lists the representations that are available as protobuf. If the
+    client accepts both, full objects are sent as JSON, because they are stored as JSON and protobuf
+    would have to be encoded for each reader.
     """
     if not accept:
         return ResponseFormat()

@@ -31,7 +31,7 @@ Document = LazyValue[tuple[bytes, str]]
 
 
 class Others(Protocol):
-    """The documents of aggregated API servers. `generation` changes when they change."""
+    """Provides the OpenAPI documents of aggregated servers. `generation` changes with them."""
 
     @property
     def generation(self) -> int: ...
@@ -48,7 +48,10 @@ class Others(Protocol):
 
 
 class OpenApi:
-    """Documents for the catalogue's resources. A change rebuilds only the affected ones."""
+    """Serves the OpenAPI documents of the catalogue's resources.
+
+    When a resource changes, only the affected documents are rebuilt.
+    """
 
     def __init__(self, catalogue: Catalogue, release: str, others: Others) -> None:
         self._catalogue, self._release, self._others = catalogue, release, others
@@ -59,7 +62,7 @@ class OpenApi:
         self._descriptions = Descriptions()
 
     async def answer(self, request: Request) -> Response | None:
-        """Return None for paths that are not OpenAPI documents of this server."""
+        """Serve an OpenAPI document, or return None if there is none at the request's path."""
         path = request.path.rstrip("/")
         if not path.startswith("/openapi/"):
             return None
@@ -129,7 +132,10 @@ class OpenApi:
         return self._made[name]
 
     async def _index(self) -> tuple[bytes, str]:
-        """The hashes leave out descriptions, which are only read for a requested document."""
+        """Build the OpenAPI v3 index, which lists each document's URL with its hash.
+
+        The hashes exclude descriptions, so that those are loaded only when a document is requested.
+        """
         bare = {root: self._v3_document(BARE_V3_FORM, root, None) for root in self._roots}
         urls = {root: f"{V3_PATH}/{root}?hash={(await bare[root].get())[1]}" for root in bare}
         urls |= self._others.index()

@@ -1,4 +1,4 @@
-"""OIDC discovery and JWKS endpoints, with which others verify service account tokens."""
+"""The OIDC discovery and JWKS endpoints, which let other systems verify service account tokens."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ _HOST = re.compile(r"(\[[0-9a-fA-F:.]+\]|[\w.-]+)(:\d+)?", re.A)
 
 
 class OpenIdPages:
-    """Serves both documents of one issuer.
+    """Serves the OIDC discovery document and the JWKS of the service account issuer.
 
-    The JWKS URL uses the address at which the client requested the discovery document. Pods and
-    external clients use different addresses, and may be unable to reach each other's.
+    The JWKS URL uses the address at which the client requested the discovery document, because pods
+    and external clients reach the server at different addresses.
     """
 
     def __init__(self, issuer: Issuer, address: str) -> None:
-        """`address` is used for requests without a Host header."""
+        """Create the handler. `address` is used for requests without a Host header."""
         self._issuer, self._address = issuer, address
 
     def answer(self, request: Request) -> Response | None:
-        """Return None for other paths."""
+        """Serve the discovery document or the JWKS, or return None for other paths."""
         path = request.path.rstrip("/")
         if path not in PATHS:
             return None

@@ -24,7 +24,7 @@ def wanted(request: Request) -> bool:
 
 
 async def shown(request: Request, response: Response) -> Response:
-    """Return the response, indented if the client wants that."""
+    """Return the response, with its JSON indented if the client prefers that."""
     if not wanted(request) or not request.path.startswith(OBJECTS):
         return response
     plain = response.content_type.partition(";")[0] == JSON

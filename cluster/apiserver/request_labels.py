@@ -1,4 +1,4 @@
-"""Derives kube-apiserver's metric labels from a request (pure)."""
+"""Derives kube-apiserver's metric labels from a request."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Labels(NamedTuple):
 
 
 def of(request: Request, target: Target | None) -> Labels:
-    """Return the labels. `target` is None unless the request is for a served resource."""
+    """Return a request's metric labels. `target` is None unless it is for a served resource."""
     if target is None:
         method = "GET" if request.method == "HEAD" else request.method
         return Labels(method if method in METHODS else "other")

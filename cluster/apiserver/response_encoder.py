@@ -1,7 +1,7 @@
-"""Encodes responses in the form that a client accepts: objects, lists, tables, metadata only.
+"""Encodes responses in the format that a client accepts: objects, lists, tables or metadata.
 
-Plain JSON responses decode no object: the stored bytes are joined or framed as they are. Watchers
-that accept the same form share the frames, whatever the encoding.
+Plain JSON responses use the stored bytes directly, without decoding any object. Watchers that
+accept the same format share the encoded events.
 """
 
 from __future__ import annotations
@@ -130,7 +130,10 @@ class ResponseEncoder:
         return self._items([e.data for e in page.entries], list_meta)
 
     def _list(self, obj: dict[str, Any], field: str) -> Response:
-        """Encode, free and send the items one by one: each call of orjson holds the GIL."""
+        """Encode a list one item at a time, and free each item once it is encoded.
+
+        A single orjson call for the whole list would hold the GIL for too long.
+        """
         if self.wanted.encoding != JSON or not obj.get(field):
             return self._encoded(200, obj)
         items = obj.pop(field)
@@ -156,7 +159,7 @@ class ResponseEncoder:
     def _without_kind(self, items: Sequence[bytes]) -> list[memoryview]:
         """Strip each item's opening brace and, for built-in kinds, its kind and apiVersion.
 
-        The views copy nothing, so a long list needs little memory while it is sent.
+        The results are memory views instead of copies, so sending a long list needs little memory.
         """
         kind, version = self.resource.kind, self.resource.api_version
         head = b'{"kind":"%b","apiVersion":"%b",' % (kind.encode(), version.encode())
@@ -199,7 +202,10 @@ class ResponseEncoder:
 
     @property
     def form(self) -> Hashable:
-        """The key under which watchers share frames."""
+        """A key that identifies the output format.
+
+        Watchers with equal keys share encoded events.
+        """
         wanted = self.wanted
         first = wanted.shape == TABLE and not self._columns_sent
         return wanted.shape, wanted.version, wanted.encoding, self._include, first

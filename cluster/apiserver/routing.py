@@ -1,4 +1,4 @@
-"""Derives the verb and resource of a request from its method and path (pure)."""
+"""Derives the verb and resource of a request from its method and path."""
 
 from __future__ import annotations
 

@@ -76,7 +76,7 @@ class Security:
 def compose(
     seams: Seams, settings: ApiServerSettings, served: Mapping[str, ServedResource], feed: Feed
 ) -> Security:
-    """Build the components. Raises OSError or ValueError for invalid settings."""
+    """Build the authenticators and authorizers. Raises OSError or ValueError on bad settings."""
     lookup = Lookup(served)
     issuer = _issuer(seams, settings.service_account or {})
     configured = AuthenticationState(seams, settings, issuer.url)
@@ -120,7 +120,10 @@ FIRST = (AlwaysAllowedPaths(), Superusers())
 def _authorizers(
     seams: Seams, settings: ApiServerSettings, own: Own, chain: AuthorizerChain
 ) -> list[FollowedFile]:
-    """Fill the chain from the settings or a configuration file. Return the file to reload."""
+    """Add the authorizers from the settings or a configuration file to the chain.
+
+    Returns the configuration file to watch for changes, if there is one.
+    """
     path, webhook = settings.authorization_config, settings.authorization_webhook
     if not path:
         more = {"Webhook": WebhookAuthorizer(seams, webhook)} if webhook else {}
@@ -215,5 +218,5 @@ def _front_proxy(settings: ApiServerSettings) -> FrontProxyAuthenticator | None:
         return None
     front = FrontProxyAuthenticator(settings.request_header)
     if front.issuer == subject_of(settings.tls["ca"]):
-        raise ValueError("the front proxies' authority needs a name of its own")
+        raise ValueError("the front proxy CA and the client CA need different subjects")
     return front

@@ -18,11 +18,11 @@ from cluster.storage.registry import Registry
 
 @dataclass(frozen=True)
 class ServedResource:
-    """Everything about one served resource.
+    """A served resource with its registry, schema and other per-resource state.
 
-    `form`, `printer`, `schema` (OpenAPI v3) and `stored_as` (the storage apiVersion) are unset for
-    built-in resources, which use the tables. `warning` is sent to every client that uses the
-    resource. `versions` holds the types for field management.
+    `form`, `printer`, `schema` (OpenAPI v3) and `stored_as` (the storage apiVersion) are set only
+    for custom resources, because built-in resources use the schema tables. `warning` is sent to
+    every client that uses the resource. `versions` holds the types for field management.
     """
 
     resource: Resource

@@ -101,9 +101,10 @@ ENDPOINT_S = 0.05
 
 
 class ApiServer:
-    """One API server. Without `store`, it connects to the members in its settings.
+    """The API server component.
 
-    /healthz and /readyz also fail for as long as `startup_check` returns a problem.
+    If no `store` is passed, it connects to the store members listed in its settings. /healthz and
+    /readyz fail for as long as `startup_check` reports a problem.
     """
 
     def __init__(
@@ -176,7 +177,10 @@ class ApiServer:
             self._tasks.keep("auxiliary store compaction", compact)
 
     async def _listen_for_pods(self, tls: ssl.SSLContext) -> None:
-        """Listen on the address for pods. It exists only after a node has started on this host."""
+        """Listen on the address that pods use to reach this server.
+
+        The address exists only after a node has started on this host, so binding is retried.
+        """
         assert self._listener is not None
         while True:
             try:
@@ -187,7 +191,10 @@ class ApiServer:
                     raise
 
     async def _join_endpoint(self, tls: ssl.SSLContext) -> None:
-        """Listen on the shared endpoint once ready. Until then, the other servers handle it."""
+        """Listen on the shared control plane endpoint once this server is ready.
+
+        Until then, the other API servers on the host handle the endpoint's connections.
+        """
         while self._problems():
             await self._seams.clock.sleep(ENDPOINT_S)
         assert self._listener is not None
@@ -417,7 +424,10 @@ class ApiServer:
             await self._seams.clock.sleep(PROBE_S)
 
     async def _maintain(self) -> None:
-        """Bootstrap once, then keep this server in the endpoints. Retries after outages."""
+        """Create the bootstrap objects, then keep this server registered as a Service endpoint.
+
+        Failed steps are retried, for example after a store outage.
+        """
         assert self._membership is not None
         assert self._listener is not None
         assert self._feed is not None
@@ -490,7 +500,7 @@ class ApiServer:
             ("apiserver_storage_objects", "objects in the watch caches", float(objects)),
             ("apiserver_cache_revision", "store revision reached", float(self._feed.revision)),
             ("apiserver_connections", "open connections", float(self._listener.connections)),
-            ("apiserver_store_up", "1 while the store answers", float(not self._store_problem)),
+            ("apiserver_store_up", "1 if the store responds", float(not self._store_problem)),
         ]
         more = [
             *component_metrics.lines(),
@@ -524,7 +534,11 @@ class ApiServer:
         return Health(not problems, "; ".join(problems), facts)
 
     async def stop(self) -> None:
-        """Leave the endpoints, end watches cleanly, finish requests and release the address."""
+        """Shut down gracefully.
+
+        The server removes itself from the `kubernetes` endpoints, closes its watches, finishes the
+        requests in progress and stops listening.
+        """
         self._leaving = True
         await self._tasks.stop()
         if self._membership is not None:

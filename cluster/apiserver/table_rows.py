@@ -1,8 +1,8 @@
-"""Encodes the rows of Tables as JSON, and caches each row with its version of the object.
+"""Encodes Table rows as JSON, and caches each row in its object's watch cache entry.
 
-A cached row has the encoded cells with gaps for ages, the cells with the ages that were last shown,
-and the position of the metadata in the object's bytes. It takes about 700 bytes, and is freed
-together with the cache entry.
+A cached row holds the encoded cells with placeholders for ages, the cells as they were last
+rendered, and the position of the metadata in the object's bytes. It takes about 700 bytes, and is
+freed together with the cache entry.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class _Row(NamedTuple):
     until_s: float = 0.0
 
     def at(self, now_s: float) -> _Row:
-        """Return the row with the ages that it has at this time."""
+        """Return the row with its age cells rendered for the time `now_s`."""
         ages, until_s = [], math.inf
         for moment_s in self.moments_s:
             age = int(now_s - moment_s)
@@ -52,7 +52,10 @@ def uncached_bytes(entries: Iterable[Entry], printer: Printer) -> int:
 def encode(
     entries: Iterable[Entry], printer: Printer, now_s: float, meta_version: str
 ) -> list[bytes]:
-    """Return the pieces of the JSON array's content. Each row has its object's metadata."""
+    """Encode entries as Table rows, and return the pieces that form the JSON array's content.
+
+    Each row includes its object's metadata.
+    """
     middle = b',"object":{"kind":"PartialObjectMetadata","apiVersion":"%b","metadata":'
     middle %= meta_version.encode()
     pieces: list[bytes] = []
@@ -74,7 +77,11 @@ def encode(
 
 
 def _cacheable(entry: Entry, printer: Printer) -> _Row | None:
-    """Return None if the object's own text looks like a placeholder, or is encoded unusually."""
+    """Build a cacheable Table row for an entry.
+
+    Returns None if the object contains text that looks like an age placeholder, or if it is encoded
+    in an unexpected way.
+    """
     obj, placeholders = entry.decode(), Placeholders()
     parts = _PLACEHOLDER.split(json_codec.encode(printer.row(obj, placeholders)))
     metadata = json_codec.encode(obj["metadata"])

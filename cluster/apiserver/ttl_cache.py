@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class TtlCache(Generic[T]):
-    """At most `size` entries, each with its own time to live."""
+    """A cache of at most `size` entries, each with its own time to live."""
 
     def __init__(self, clock: Clock, size: int) -> None:
         self._clock, self._size = clock, size

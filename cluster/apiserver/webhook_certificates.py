@@ -1,7 +1,7 @@
-"""Accepts one kind of valid webhook certificate that OpenSSL rejects.
+"""Verifies webhook certificates that have the same subject as their CA.
 
-Some libraries, such as Knative's, give a webhook's certificate the same name as its CA. OpenSSL
-treats it as self-signed. Go checks the signature, and so does this module.
+Some libraries, such as Knative's, issue such certificates. OpenSSL rejects them as self-signed,
+whereas Go checks the signature and accepts them. This module behaves like Go.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ class Endpoint(Protocol):
 
 
 async def vouched_for(seams: Seams, endpoint: Endpoint, error: ssl.SSLCertVerificationError) -> str:
-    """Return the endpoint's certificate (PEM) if one of its CAs did sign it. Else raise `error`."""
+    """Return the endpoint's certificate in PEM format if one of the endpoint's CAs signed it.
+
+    Otherwise, re-raise the TLS verification `error`.
+    """
     if error.verify_code != SELF_SIGNED or not endpoint.ca_pem:
         raise error
     shown = await _shown(seams, endpoint)

@@ -19,7 +19,10 @@ class WebhookIdentities:
     """The credentials for webhooks. There are none if no file is configured."""
 
     def __init__(self, config: Mapping[str, Any]) -> None:
-        """`config` is a WebhookAdmissionConfiguration. A bad file raises OSError or ValueError."""
+        """Load the credentials that a WebhookAdmissionConfiguration refers to.
+
+        Raises OSError or ValueError if the kubeconfig file is unreadable or invalid.
+        """
         path = config.get("kubeConfigFile")
         self._users: Mapping[str, ClientConfig] = users_of(str(path)) if path else {}
 
@@ -42,7 +45,7 @@ class WebhookIdentities:
 
 
 def _names(server: str, port: int) -> Iterator[str]:
-    """Yield the user names to try, from the most specific to `*`."""
+    """Yield the kubeconfig user names to try for a server, from the most specific to `*`."""
     end = "" if port == HTTPS_PORT else f":{port}"
     yield f"{server}{end}"
     rest = server

@@ -1,4 +1,4 @@
-"""Calls webhooks: one HTTPS POST of JSON to a URL or a Service."""
+"""The client for webhooks, which posts JSON over HTTPS to a URL or a Service."""
 
 from __future__ import annotations
 
@@ -74,7 +74,10 @@ class WebhookClient:
     async def call(
         self, config: Mapping[str, Any], body: Mapping[str, Any], timeout_s: float
     ) -> dict[str, Any]:
-        """Return the decoded response. `config` is a WebhookClientConfig. Raises WebhookError."""
+        """Call a webhook and return its decoded response. Raises WebhookError on failure.
+
+        `config` is a WebhookClientConfig.
+        """
         endpoint = await self._endpoint(config)
         try:
             async with timeout(self._seams.clock, timeout_s), self._slot(endpoint):

@@ -1,4 +1,4 @@
-"""Address pools for load balancers, of either IP family (pure)."""
+"""IPv4 and IPv6 address pools for load balancers."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def _parse(text: str) -> Iterator[Network]:
 
 
 class Pool:
-    """A pool in the syntax of `networks`."""
+    """A pool of IP addresses, given in the syntax that `networks` parses."""
 
     def __init__(self, text: str) -> None:
         self.text, self._networks = text, networks(text)
@@ -54,7 +54,10 @@ class Pool:
         return (each for each in self._networks if ip_families.of(str(each)) == family)
 
     def choose(self, family: str, taken: Collection[str], wanted: str = "") -> str:
-        """Return `wanted`, or else the first free address. Raises LookupError."""
+        """Return the requested address `wanted`, or the first free address if none is requested.
+
+        Raises LookupError if the requested address is unavailable or the pool is exhausted.
+        """
         if wanted and (wanted not in self or wanted in taken):
             problem = "is taken" if wanted in self else f"is not in the pool {self.text}"
             raise LookupError(f"spec.loadBalancerIP: {wanted} {problem}")

@@ -1,4 +1,7 @@
-"""Parses IP addresses and networks strictly. Python also accepts zones and netmasks."""
+"""Strict parsing of IP addresses and networks.
+
+Unlike Python's `ipaddress` module, it rejects IPv6 zones and netmask notation.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ _ZEROS = re.compile(r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])")
 
 
 def parse(text: str) -> Address | None:
-    """Return None if the text is not an address."""
+    """Parse an IP address. Returns None if the text is not a valid address."""
     try:
         return None if "%" in text else ipaddress.ip_address(text)
     except ValueError:
@@ -32,7 +35,10 @@ def parse_network(text: str) -> tuple[Address, Network] | None:
 
 
 def without_zeros(text: str) -> str:
-    """Strip leading zeros. Legacy fields allow them, but some programs read them as octal."""
+    """Strip leading zeros from the numbers in an IP address.
+
+    Legacy fields allow leading zeros, but some programs would read the numbers as octal.
+    """
     return _ZEROS.sub("", text)
 
 

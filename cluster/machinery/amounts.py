@@ -1,7 +1,7 @@
-"""Normalizes quantities and byte values anywhere in an object.
+"""Normalizes the quantities and base64 values in an object.
 
-Go re-encodes both: `0.5` becomes "500m", and wrapped base64 becomes one line. "1Gi" and
-"1073741824" both stay as they are, although they are equal.
+The Go API server re-encodes both types: `0.5` becomes "500m", and wrapped base64 becomes one line.
+"1Gi" and "1073741824" are both left unchanged, although they are equal.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ BYTES = "string:byte"
 
 @dataclass(slots=True)
 class _Struct:
-    """The fields of a struct that contain a given scalar type. Most structs have none.
+    """The fields of a struct that contain a given scalar type. Most structs have no such fields.
 
-    `single` are scalars and `many` are lists or maps of scalars. `below` are nested structs, each
-    with its container: "", "[]" or "{}".
+    `single` lists the scalar fields, and `many` lists the fields that are lists or maps of scalars.
+    `below` lists the nested structs, each with its container: "", "[]" or "{}".
     """
 
     single: tuple[str, ...] = ()
@@ -64,7 +64,10 @@ def _has(type_name: str, scalar: str) -> bool:
 
 
 def rewrite(obj: Object, type_name: str, by: Callable[[Any], Any] = quantity.canonical) -> None:
-    """Rewrite each quantity in place. The object's types must have been checked."""
+    """Apply the function `by` to each quantity in an object, in place.
+
+    The object's field types must already have been checked.
+    """
     _rewrite(obj, _struct(type_name), by)
 
 
@@ -99,7 +102,7 @@ def _rounded(amount: str | int | float) -> str | int | float:
 
 
 def respell(old: Object, new: Object, type_name: str) -> None:
-    """Rewrite quantities in `old` with the spelling that `new` uses for an equal amount."""
+    """Rewrite each quantity in `old` in the notation of `new` if the two amounts are equal."""
     _respell(old, new, _struct(type_name))
 
 

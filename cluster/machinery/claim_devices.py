@@ -1,4 +1,4 @@
-"""The devices that are allocated to a ResourceClaim (pure)."""
+"""Helpers for the devices that are allocated to a ResourceClaim."""
 
 from __future__ import annotations
 

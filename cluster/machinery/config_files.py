@@ -1,7 +1,7 @@
-"""Reads configuration files: settings, policies and kubeconfigs. Pure.
+"""Reads configuration files: settings, policies and kubeconfigs.
 
-Files may have a byte-order mark or be UTF-16, as PowerShell's `>` writes them. Every problem is a
-ValueError that names the file and the cause, and the line and field where they are known.
+Files may have a byte order mark or use UTF-16, as PowerShell's `>` produces. Every problem raises a
+ValueError that names the file and the cause, and also the line and field if they are known.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _MARKS = {
 
 
 class FieldError(ValueError):
-    """An error in a field such as `rules[0].level`, whose line `locating` adds to the message."""
+    """An error in a field such as `rules[0].level`. `locating` adds the field's line number."""
 
     def __init__(self, field: str, message: str) -> None:
         super().__init__(message)
@@ -89,14 +89,17 @@ def read(
     *,
     lenient: bool = False,
 ) -> T:
-    """Parse a file and pass its object to `use`, whose errors get the file's name and line."""
+    """Parse a file and return the result of calling `use` on its contents.
+
+    Errors from `use` are prefixed with the file name and line number.
+    """
     document = parse(data, path, fields, lenient=lenient)
     with locating(data, path):
         return use(document)
 
 
 def parse(data: bytes, path: str, fields: Fields | None = None, *, lenient: bool = False) -> Object:
-    """Return the YAML or JSON object in a file; an empty file is an empty object.
+    """Return the YAML or JSON object in a file. An empty file gives an empty object.
 
     The types of `fields` are checked, and other fields are allowed. See `load` for `lenient`.
     """
@@ -111,9 +114,10 @@ def parse(data: bytes, path: str, fields: Fields | None = None, *, lenient: bool
 def load(data: bytes, path: str, *, lenient: bool = False, yaml_1_1: bool = False) -> Any:
     """Return the first document of a file, or None if the file is empty.
 
-    Content that would be dropped is an error. With `lenient`, for formats in which Kubernetes
-    accepts such content, it is logged as a warning. With `yaml_1_1`, scalars follow YAML 1.1
-    instead of Kubernetes: `y` is a string, `1.0` is a float, and keys may be numbers.
+    Content that would be ignored, such as a duplicate key or a second document, is an error. With
+    `lenient`, it is only logged as a warning, for formats in which Kubernetes accepts it. With
+    `yaml_1_1`, scalars follow YAML 1.1 instead of the Kubernetes rules: `y` is a string, `1.0` is a
+    float, and keys may be numbers.
     """
     documents, source = parse_all(data, path), text(data, path)
     for line, problem in _dropped(source):
@@ -135,7 +139,7 @@ def _nodes(source: str) -> list[yaml.Node]:
 
 
 def _dropped(source: str) -> Iterator[tuple[int, str]]:
-    """Yield the line and description of a second document and of each duplicate key."""
+    """Yield the line number and a description for each duplicate key and for a second document."""
     documents = _nodes(source)
     for extra in documents[1:2]:
         yield extra.start_mark.line + 1, "a second YAML document is not read; remove it"
@@ -153,7 +157,10 @@ def _dropped(source: str) -> Iterator[tuple[int, str]]:
 
 
 def _duplicates(mapping: yaml.MappingNode) -> Iterator[tuple[int, str]]:
-    """Yield repeated keys, except merge keys and keys that repeat the same scalar."""
+    """Yield the duplicate keys of a mapping.
+
+    Merge keys, and keys that repeat the same scalar value, are not reported.
+    """
     first: dict[str, tuple[int, Any]] = {}
     for key, value in mapping.value:
         name, line = str(key.value), key.start_mark.line + 1
@@ -163,7 +170,7 @@ def _duplicates(mapping: yaml.MappingNode) -> Iterator[tuple[int, str]]:
 
 
 def parse_all(data: bytes, path: str) -> list[Any]:
-    """Every document of a file that is not empty."""
+    """Parse all non-empty documents of a file."""
     body = text(data, path).encode()
     if body.lstrip()[:1] == b"{":
         with contextlib.suppress(BadRequest):
@@ -184,7 +191,10 @@ def of_kind(
     lenient: bool = False,
     closed: bool = False,
 ) -> Object:
-    """Parse a file that must have this kind and one of these apiVersions. See `check`."""
+    """Parse a file that must have the given kind and one of the given apiVersions.
+
+    `fields` and `closed` are passed to `check`.
+    """
     found = parse(data, path, lenient=lenient)
     with locating(data, path):
         check_kind(found, kind, versions)
@@ -225,7 +235,7 @@ def check(value: Any, expected: Any, field: str = "", *, closed: bool = False) -
 
 
 def _is_readable_as(value: Any, kind: type) -> bool:
-    """Accept a value of the type, or one that converts to the intended value, such as "10"."""
+    """Return whether a value has the expected type or can be converted to it, like "10" to int."""
     if kind is bool:
         return not value or str(value).lower() in _TRUE
     if kind in (int, float):

@@ -32,9 +32,10 @@ _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The allowed values of each field, or the interval `every_s` of an `@every` schedule.
+    """A parsed cron schedule: the allowed values of each field, or the interval of `@every`.
 
-    `any_day` and `any_weekday` record a star, which lets the other of the two fields decide.
+    `any_day` and `any_weekday` are set if that field is `*`. The other of the two fields then
+    determines the days on its own.
     """
 
     minutes: frozenset[int] = frozenset()

@@ -1,7 +1,7 @@
-"""Computes the run times of a cron schedule (pure).
+"""Computes the run times of a cron schedule.
 
-As upstream, a local time that a clock change skips does not run, and one that it repeats runs
-twice.
+As upstream, a run is skipped if a daylight saving change skips its local time, and happens twice if
+the local time repeats.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ HORIZON_DAYS = 5 * 366 + 1
 
 
 def next_after(schedule: Schedule, after_s: float, zone: tzinfo = UTC) -> float | None:
-    """The first run later than `after_s` (seconds since the epoch)."""
+    """Return the first scheduled time after `after_s`, in seconds since the epoch."""
     if schedule.every_s:
         return after_s // 1 + schedule.every_s
     today = datetime.fromtimestamp(after_s, zone).date()
@@ -30,7 +30,7 @@ def next_after(schedule: Schedule, after_s: float, zone: tzinfo = UTC) -> float 
 def last_between(
     schedule: Schedule, earliest_s: float, now_s: float, zone: tzinfo = UTC
 ) -> float | None:
-    """The latest run after `earliest_s` and not after `now_s`."""
+    """Return the latest scheduled time after `earliest_s` and up to `now_s`, or None."""
     if schedule.every_s:
         count = (now_s - earliest_s // 1) // schedule.every_s
         return earliest_s // 1 + count * schedule.every_s if count > 0 else None
@@ -54,7 +54,11 @@ def _runs(schedule: Schedule, day: date, zone: tzinfo) -> Iterator[float]:
 
 
 def _matches_day(schedule: Schedule, day: date) -> bool:
-    """Match the day of month or the weekday. If either is a star, both must match."""
+    """Return whether a schedule runs on a date.
+
+    If both the day of month and the weekday are restricted, either may match. Otherwise both must
+    match.
+    """
     if day.month not in schedule.months:
         return False
     in_month = day.day in schedule.days

@@ -1,4 +1,4 @@
-"""Names of CSI volumes and of their attachments, as upstream derives them. Pure."""
+"""Derives the names of CSI volumes and their attachments in the same way as upstream."""
 
 from __future__ import annotations
 

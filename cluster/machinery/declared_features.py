@@ -1,7 +1,7 @@
-"""Features that nodes declare in their status, and that pods and updates require (pure).
+"""Features that nodes declare in their status, and that pods and pod updates require.
 
-A pod is scheduled only to nodes that declare the features it needs. An update is rejected if the
-pod's node lacks a feature that it needs. This is upstream's nodedeclaredfeatures.
+A pod is scheduled only to nodes that declare the features it needs. An update is rejected if it
+needs a feature that the pod's node lacks. This follows upstream's nodedeclaredfeatures package.
 """
 
 from __future__ import annotations

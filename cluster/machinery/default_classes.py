@@ -20,7 +20,7 @@ def is_default(class_: Object, markers: Iterable[str]) -> bool:
 
 
 def newest(classes: Iterable[Object], markers: Iterable[str]) -> str:
-    """Return the name of the newest default class, or "". Names break ties."""
+    """Return the name of the newest default class, or "". Ties are broken by name."""
     marked = [each["metadata"] for each in classes if is_default(each, markers)]
     marked.sort(key=lambda metadata: str(metadata["name"]))
     found: Object = max(marked, key=lambda each: str(each.get("creationTimestamp", "")), default={})
@@ -28,6 +28,6 @@ def newest(classes: Iterable[Object], markers: Iterable[str]) -> str:
 
 
 def lacks_storage_class(claim: Object) -> bool:
-    """Return whether a claim takes the default class. The empty name asks for no class."""
+    """Return whether a claim needs the default StorageClass. An explicit "" means no class."""
     annotated = volume_matching.annotated_class(claim) is not None
     return not annotated and (claim.get("spec") or {}).get("storageClassName") is None

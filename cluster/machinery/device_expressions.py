@@ -1,4 +1,4 @@
-"""Compiles the CEL expressions that select devices (pure)."""
+"""Compiles the CEL expressions that select devices."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _MAX_NAMES = 32
 
 
 def _by_name(of: Type) -> Type:
-    """Return the type of a map by domain and then by name."""
+    """Return the CEL type of a device's attributes or capacity, a map by domain and then name."""
     inner = types.map_of(Type("string", max_size=32), of, _MAX_NAMES)
     return types.map_of(Type("string", max_size=63), inner, _MAX_NAMES)
 
@@ -32,7 +32,7 @@ _DEVICE = types.object_type(
 
 @lru_cache(maxsize=512)
 def compiled(expression: str) -> Program:
-    """Raises CompileError."""
+    """Compile a device selector expression. Raises CompileError if it is invalid."""
     return Environment({"device": _DEVICE}).compile(expression)
 
 

@@ -1,4 +1,4 @@
-"""Which endpoints of a Service's port get traffic. Pure."""
+"""Selects the endpoints that receive the traffic for a Service port."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Endpoint = tuple[Object, Backend]
 
 
 def of_port(port: Object, slices: Iterable[Object]) -> list[Endpoint]:
-    """Every endpoint with its backend for this Service port (matched by name)."""
+    """Return each endpoint with its backend address for a Service port, matching ports by name."""
     found = []
     for item in slices:
         for entry in item.get("ports") or ():
@@ -34,12 +34,15 @@ def of_port(port: Object, slices: Iterable[Object]) -> list[Endpoint]:
 
 
 def is_port(number: int | None) -> bool:
-    """The API server accepts an EndpointSlice port that is absent or out of range."""
+    """Return whether a port number is set and valid. The API does not guarantee this for slices."""
     return number is not None and 0 < number < 65536
 
 
 def choose(endpoints: Sequence[Endpoint]) -> tuple[Backend, ...]:
-    """The backends that traffic may go to, sorted."""
+    """Return the sorted backends that should receive traffic.
+
+    These are the ready endpoints or, if none is ready, the terminating endpoints that still serve.
+    """
     ready = {backend for endpoint, backend in endpoints if is_ready(endpoint)}
     if not ready:
         ready = {

@@ -1,7 +1,7 @@
-"""Semantic equality of objects, as upstream: notation and order of keys do not count.
+"""Semantic equality of objects. As upstream, notation and key order are ignored.
 
-An older version may have stored an object as its client wrote it, and without fields that have a
-default today. Reading such an object and writing it back is no change.
+An older release may have stored an object exactly as the client sent it, or without fields that now
+have a default. Reading such an object and writing it back must not count as a change.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ def settle(obj: Object) -> None:
 
 
 def align(old: Object, new: Object) -> None:
-    """Normalize `old` in place, and spell its quantities as `new` does.
+    """Normalize `old` in place, so that any remaining difference from `new` is a real change.
 
-    An empty list of `new`, such as a Role's `rules`, is present only if `old` has it too. Any
-    remaining difference is a real change.
+    Equal quantities are rewritten in the notation of `new`. An empty list, such as a Role's
+    `rules`, is added to or removed from `new` to match `old`.
     """
     if all(old.get(name) == new.get(name) for name in (old.keys() | new.keys()) - _APART):
         return

@@ -1,4 +1,4 @@
-"""Errors of the machinery itself. Clients get a `status.ApiError`."""
+"""The exceptions that this package raises. Clients receive a `status.ApiError` instead."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class BadRequest(MachineryError):
 
 
 class TooLarge(MachineryError):
-    """An object exceeds a limit of `limits` (HTTP 413)."""
+    """An object exceeds one of the size limits in the `limits` module (HTTP 413)."""
 
 
 class PatchError(MachineryError):

@@ -1,4 +1,4 @@
-"""Names of extended resources, such as `example.com/gpu`. Pure."""
+"""Names of extended resources, such as `example.com/gpu`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The feature gates of Kubernetes 1.36, and what raykube does when one is set.
+"""The feature gates of Kubernetes 1.36, and how raykube handles them.
 
-raykube implements the default value of each gate. Another value is honoured, ignored with a
-warning if clients cannot observe the difference, or rejected.
+raykube implements the default value of each gate. A non-default value is either honoured, rejected,
+or ignored with a warning if clients cannot observe the difference.
 """
 
 from __future__ import annotations
@@ -170,7 +170,8 @@ def parse_bool(text: str, subject: str) -> bool:
 def check(gates: Mapping[str, bool], *, whole_cluster: bool) -> list[str]:
     """Return a warning for each gate that is ignored. Raises ValueError for unsupported values.
 
-    `whole_cluster` is false if only an API server runs, so that other components' gates are moot.
+    Set `whole_cluster` to false if only an API server runs, so that gates of other components are
+    irrelevant.
     """
     warnings, unsupported = [], []
     for name, value in _changed(gates).items():

@@ -1,4 +1,4 @@
-"""The header in which a leader's writes name its term, so that servers can reject stale ones."""
+"""The HTTP header that identifies a leader's term, so that servers can reject stale writes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HEADER = "Raykube-Fence"
 
 @dataclass(frozen=True, slots=True)
 class Fence:
-    """One term of one holder of a Lease; no two terms of a Lease are equal."""
+    """Identifies one leadership term of a Lease. Each term has a distinct fence."""
 
     namespace: str
     name: str

@@ -58,7 +58,7 @@ _FIELDS: dict[str, dict[str, list[str]]] = {
 
 
 def disabled(kind: str, gates: Mapping[str, bool]) -> list[list[Path]]:
-    """Return the paths in a built-in kind for each gate that is disabled."""
+    """Return the field paths of a built-in kind that each disabled feature gate controls."""
     return [
         [tuple(path.split(".")) for path in kinds[kind]]
         for gate, kinds in _FIELDS.items()
@@ -67,7 +67,7 @@ def disabled(kind: str, gates: Mapping[str, bool]) -> list[list[Path]]:
 
 
 def drop(new: Object, old: Object | None, features: Sequence[Sequence[Path]]) -> None:
-    """Remove the fields of these features from `new` in place."""
+    """Remove the fields of disabled features from `new` in place, unless `old` uses them."""
     for paths in features:
         for path in paths:
             holders = _holders(new, path)

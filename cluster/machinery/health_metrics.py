@@ -11,14 +11,14 @@ _TOTAL = "kubernetes_healthchecks_total"
 
 
 class HealthMetrics:
-    """Counts each check when it is made, as upstream does."""
+    """Counts the results of health checks each time they run, as upstream does."""
 
     def __init__(self) -> None:
         self._last: dict[tuple[str, str], bool] = {}
         self._total: Counter[tuple[str, str, str]] = Counter()
 
     def record(self, page: str, check: str, passed: bool) -> None:
-        """`page`: healthz, livez or readyz."""
+        """Record the result of a check. `page` is "healthz", "livez" or "readyz"."""
         self._last[check, page] = passed
         self._total[check, "success" if passed else "error", page] += 1
 

@@ -1,4 +1,4 @@
-"""Host ports that pods take on their node. Pure."""
+"""The host ports that pods occupy on their node."""
 
 from __future__ import annotations
 

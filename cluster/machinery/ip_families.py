@@ -1,4 +1,4 @@
-"""IP families, and lists of addresses or ranges of them, such as Kubernetes' flags take. Pure."""
+"""Helpers for IP families and for comma-separated lists of addresses or CIDRs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ BOTH = (IPV4, IPV6)
 
 
 def of(text: str) -> str:
-    """The family of an address or a range."""
+    """Return the IP family of an address or CIDR."""
     return IPV6 if ":" in text else IPV4
 
 
@@ -51,7 +51,7 @@ def canonical(address: str) -> str:
 
 
 def of_pod(pod: dict[str, Any], family: str) -> str:
-    """The pod's address of this family, or ""."""
+    """Return the pod's IP address in this family, or ""."""
     status = pod.get("status") or {}
     every = [each["ip"] for each in status.get("podIPs") or ()]
     return first(every or [status.get("podIP") or ""], family)

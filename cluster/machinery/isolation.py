@@ -1,7 +1,7 @@
-"""Keeps one object from affecting others where many objects share one configuration. Pure.
+"""Keeps one invalid object from breaking a configuration that many objects share.
 
 HAProxy, nft and iptables-restore accept or reject their input as a whole. `find_rejected` finds the
-objects that cause a rejection, so that the caller can apply the rest.
+objects that cause a rejection, so that the caller can apply the remaining objects.
 """
 
 from __future__ import annotations
@@ -38,14 +38,15 @@ async def find_rejected(
     namespace_of: Callable[[K], str],
     check: Callable[[Sequence[K]], Awaitable[str]],
 ) -> dict[K, str]:
-    """Bisect the candidates, and return the rejected ones with their error messages.
+    """Find the rejected candidates by bisection, and return them with their error messages.
 
-    `check` tries a configuration with the given candidates without applying it, and returns the
-    error or "". The candidates that are not returned have passed a check together. The result is
-    empty if the check also fails without candidates, because no object is at fault then.
+    `check` tests a configuration with the given candidates without applying it, and returns an
+    error message or "". The candidates that are not returned have passed a check together. If the
+    check fails even without candidates, no object is at fault and the result is empty.
 
-    Namespaces are checked before their objects. Each namespace has a limited number of checks:
-    when they are used up, the objects of that namespace that are still undecided are rejected.
+    Whole namespaces are checked before their individual objects. Each namespace gets a limited
+    number of checks. When they are used up, the namespace's remaining unchecked objects are
+    rejected.
     """
     if await check(()):
         return {}
@@ -90,10 +91,10 @@ async def _bisect(
 
 
 class Rejections(Generic[K]):
-    """Remembers rejected objects, so that other objects' changes do not repeat the bisection.
+    """Remembers rejected objects, so that a change to another object needs no new bisection.
 
-    A rejection is forgotten when its object changes, and after `RETRY_S` in case the cause was
-    transient.
+    A rejection is forgotten when its object changes, and also after `RETRY_S` seconds in case the
+    cause was transient.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
@@ -116,9 +117,9 @@ class Rejections(Generic[K]):
 
 
 def fair_share(demands: Iterable[int], capacity: int) -> int:
-    """Return the largest limit per consumer with which the total stays within the capacity.
+    """Return the largest per-consumer limit that keeps the total demand within the capacity.
 
-    Only the largest demands are cut (max-min fairness).
+    Only the largest demands are reduced (max-min fairness).
     """
     ascending, left = sorted(demands), capacity
     for served, demand in enumerate(ascending):

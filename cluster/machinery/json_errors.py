@@ -21,7 +21,7 @@ _BRACKET = re.compile(r"[][{}]")
 
 
 def of_object(text: bytes) -> str:
-    """Return the error message, or an empty string if the text is an object or null."""
+    """Return Go's error message for JSON text, or "" if the text is a valid object or null."""
     try:
         found = json.loads(text.decode(errors="replace"), parse_int=float)
     except json.JSONDecodeError as error:

@@ -1,7 +1,8 @@
-"""JSONPath as kubectl and CustomResourceDefinitions write it: `.spec.ports[?(@.name=="x")].port`.
+r"""The JSONPath dialect of kubectl and CRDs, such as `.spec.ports[?(@.name=="x")].port`.
 
-The dialect of k8s.io/client-go/util/jsonpath, without text around the path: children by name
-(`.a`, `['a']`, `.a\\.b`), indexes, slices, unions, wildcards, recursive descent and filters.
+This follows k8s.io/client-go/util/jsonpath, without template text around the path. It supports
+children by name (`.a`, `['a']`, `.a\.b`), indexes, slices, unions, wildcards, recursive descent and
+filters.
 """
 
 from __future__ import annotations
@@ -48,12 +49,12 @@ class Path:
 
 
 def is_simple(text: str) -> bool:
-    """Whether it only names fields: no arrays, filters or wildcards."""
+    """Return whether a path consists only of field names, with no indexes, filters or wildcards."""
     return _SIMPLE.fullmatch(text) is not None
 
 
 def fields(text: str) -> tuple[str, ...]:
-    """The field names of a simple path: `.spec.replicas` -> ("spec", "replicas")."""
+    """Split a simple path into field names: `.spec.replicas` gives ("spec", "replicas")."""
     if not is_simple(text):
         raise PathError(f"not a simple path: {text!r}")
     names = re.findall(r"\.((?:\\.|[A-Za-z0-9_\-/])+)|\['([^']+)'\]|\[\"([^\"]+)\"\]", text)

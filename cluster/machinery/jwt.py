@@ -1,6 +1,6 @@
-"""JSON Web Tokens (RFC 7519) and their keys, on PyJWT.
+"""Signs and verifies JSON Web Tokens (RFC 7519) with PyJWT, and handles their keys.
 
-A key is used only with the algorithms that suit it, whatever a token's header says.
+A key is used only with the algorithms that match its type, regardless of the token's header.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ _JWS = PyJWS(algorithms=sorted(ALGORITHMS))
 
 
 def suited(key: object) -> tuple[str, ...]:
-    """Return the algorithms for a public key, the one for signing first. Raises ValueError."""
+    """Return the algorithms that a public key supports, with the signing algorithm first.
+
+    Raises ValueError if the key type is not supported.
+    """
     if isinstance(key, rsa.RSAPublicKey):
         return _OF_RSA
     if not isinstance(key, ec.EllipticCurvePublicKey):
@@ -52,12 +55,12 @@ class VerifyingKey:
 
     @property
     def algorithm(self) -> str:
-        """Return the algorithm with which raykube signs for this key."""
+        """Return the algorithm that raykube uses to sign tokens with this key pair."""
         return suited(self.key)[0]
 
 
 class SigningKey:
-    """A private key, read from PEM. Raises ValueError if it suits no algorithm."""
+    """A private key, read from PEM. An unsupported key type raises ValueError."""
 
     def __init__(self, pem: bytes) -> None:
         self._key: Any = serialization.load_pem_private_key(pem, None)
@@ -79,7 +82,10 @@ def new_signing_key() -> bytes:
 
 
 def verifying_key(key: Any) -> VerifyingKey:
-    """Give a public key Kubernetes' key ID, the SHA-256 of its DER form. Raises ValueError."""
+    """Pair a public key with its Kubernetes key ID, the SHA-256 hash of its DER encoding.
+
+    Raises ValueError if the key type is not supported.
+    """
     suited(key)
     der = key.public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
@@ -152,7 +158,10 @@ def to_jwk(key: VerifyingKey) -> dict[str, str]:
 
 
 def from_jwk(jwk: Mapping[str, Any]) -> VerifyingKey | None:
-    """Return None for an unsupported type of key. Raises BadRequest for a malformed key."""
+    """Parse a JSON Web Key.
+
+    Returns None for an unsupported key type, and raises BadRequest for a malformed key.
+    """
     if jwk.get("kty") != "RSA" and (jwk.get("kty") != "EC" or jwk.get("crv") not in _JWK_CURVES):
         return None
     public = {name: jwk[name] for name in ("kty", "n", "e", "crv", "x", "y") if name in jwk}

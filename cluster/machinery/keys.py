@@ -1,4 +1,4 @@
-"""Keys of the store: `/registry/<plural or group/plural>/<namespace>/<name>`."""
+"""Builds store keys of the form `/registry/<plural or group/plural>/<namespace>/<name>`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def prefix(resource: Resource, namespace: str = "") -> str:
 
 
 def stored_as(resource: Resource) -> Resource:
-    """Return the resource under which this one is stored. Usually it is the same."""
+    """Return the resource under which this resource's objects are stored, usually itself."""
     if resource.plural not in _VIEWED:
         return resource
     name = conversion.STORED.get(f"{resource.api_version}/{resource.plural}")
@@ -36,5 +36,5 @@ def key(resource: Resource, namespace: str, name: str) -> str:
 
 
 def prefix_end(text: str) -> bytes:
-    """The first key after all keys with this prefix (which ends with a slash)."""
+    """Return the end of the key range for a prefix. The prefix must end with a slash."""
     return text[:-1].encode() + b"0"

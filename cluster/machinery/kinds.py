@@ -1,6 +1,7 @@
-"""The interface that checks, prunes and defaults objects of a kind, and its built-in form.
+"""The `Kind` interface for checking, pruning and defaulting objects.
 
-Custom resources implement it with `cluster.machinery.structural`.
+This module implements it for built-in kinds. Custom resources implement the interface with
+`cluster.machinery.structural`.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from cluster.machinery.meta import Object
 
 
 class Kind(Protocol):
-    """Objects belong to the caller; `prune` and `default` change them in place."""
+    """The schema operations of one kind. `prune` and `default` modify the object in place."""
 
     @property
     def merge_type(self) -> str:
@@ -29,25 +30,24 @@ class Kind(Protocol):
         ...
 
     def prune(self, obj: Object, *, known: bool = False) -> None:
-        """Drop unknown fields, resolve nulls, normalize quantities and ensure that metadata
-        exists.
+        """Drop unknown fields, resolve nulls, normalize quantities and add missing metadata.
 
-        `known` means that `unknown_fields` has found none.
+        Set `known` if `unknown_fields` has already found no unknown fields.
         """
         ...
 
     def default(self, obj: Object, *, applied: bool = False) -> None:
-        """Drop empty fields and fill in defaults. Call it after `prune`, and not before a merge,
-        where an empty list has a meaning.
+        """Drop empty fields and fill in defaults.
 
-        `applied`: the object is the result of an apply. A custom resource then keeps its nulls, so
-        that validation rejects them as upstream does.
+        Call this after `prune`, and never before a merge, where an empty list is significant. Set
+        `applied` if the object is the result of a server-side apply. A custom resource then keeps
+        its nulls, so that validation rejects them as upstream does.
         """
         ...
 
 
 class TableKind:
-    """A kind of the generated tables."""
+    """A built-in kind, whose schema comes from the generated tables."""
 
     def __init__(self, type_name: str) -> None:
         self.merge_type = type_name
@@ -77,6 +77,6 @@ class TableKind:
 
 @cache
 def built_in(api_version: str, kind: str) -> TableKind | None:
-    """The kind of the tables with this apiVersion and kind."""
+    """Return the built-in kind with this apiVersion and kind, or None."""
     type_name = schema.type_for(api_version, kind)
     return None if type_name is None else TableKind(type_name)

@@ -7,13 +7,13 @@ from typing import Any
 from cluster.machinery.errors import TooLarge
 
 MAX_DEPTH = 250
-"""Of nested lists and maps. Code that walks objects is recursive, so the depth must be bounded."""
+"""The maximum nesting of lists and maps. It is bounded because objects are walked recursively."""
 MAX_VALUES = 1_000_000
 """A map key counts as two values. No object within etcd's default limit of 1.5 MiB has more."""
 MAX_OBJECT_BYTES = 10 * 1024 * 1024
 """JSON escapes can make an object of 1.5 MiB in protobuf six times as long."""
 MAX_CAUSES = 100
-"""Of one response."""
+"""The maximum number of causes in one error response."""
 MAX_CAUSE_CHARS = 4096
 MAX_MESSAGE_CHARS = 32 * 1024
 
@@ -58,7 +58,10 @@ def indents_excessively(value: Any) -> bool:
 
 
 def shortened(text: str, most_chars: int) -> str:
-    """Cut the middle out of a long text. The start and the end name the field and the rule."""
+    """Shorten a long message by removing its middle.
+
+    The start and the end are kept, because they name the field and the violated rule.
+    """
     if len(text) <= most_chars:
         return text
     kept = most_chars // 2 - 32

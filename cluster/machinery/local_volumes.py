@@ -1,8 +1,8 @@
-"""The annotations through which the controller and kubelets manage `local` volumes (pure).
+"""The annotations through which the controller and the kubelets manage `local` volumes.
 
-A volume is a directory on its node, or a size-limited file system in a file there. The kubelet
-lists the volume on its Node, then creates it when a pod first needs it. The controller lists
-released volumes on the Node. A volume is deleted once its node no longer lists it.
+A volume is a directory on its node, or a size-limited file system in an image file. The kubelet
+lists the volume in an annotation on its Node, and creates the volume when a pod first needs it. The
+controller lists released volumes on the Node. A volume is deleted once its Node no longer lists it.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def handle_of(volume: Object) -> str:
 
 
 def names_in(node: Object, annotation: str) -> set[str]:
-    """The volumes that an annotation of a Node lists."""
+    """Return the volume names that are listed in an annotation of a Node."""
     text = (node["metadata"].get("annotations") or {}).get(annotation) or ""
     return set(filter(None, text.split(",")))
 

@@ -1,4 +1,4 @@
-"""Object metadata: times, keys, owner references, conditions. Objects are plain dicts."""
+"""Helpers for object metadata: timestamps, keys, owner references and conditions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def format_time(unix_s: float) -> str:
-    """metav1.Time: whole seconds of UTC, rounded down ("2026-01-02T03:04:05Z")."""
+    """Format a Unix time as a metav1.Time, truncated to seconds: "2026-01-02T03:04:05Z"."""
     return f"{_to_the_second(int(unix_s // 1))}Z"
 
 
@@ -23,7 +23,7 @@ def _to_the_second(unix_s: int) -> str:
 
 
 def format_micro_time(unix_s: float) -> str:
-    """metav1.MicroTime: six decimals, always ("2026-01-02T03:04:05.000006Z")."""
+    """Format a Unix time as a metav1.MicroTime: "2026-01-02T03:04:05.000006Z"."""
     micros = round(unix_s * 1_000_000)
     return f"{_to_the_second(micros // 1_000_000)}.{micros % 1_000_000:06d}Z"
 
@@ -34,7 +34,7 @@ def parse_time(text: str) -> float:
 
 
 def parse_micros(text: str) -> int:
-    """As `parse_time`, in exact microseconds."""
+    """Parse an RFC 3339 time into an integer number of microseconds since the epoch."""
     moment = datetime.fromisoformat(text)
     if moment.tzinfo is None or "T" not in text.upper():
         raise ValueError(f"not an RFC 3339 time: {text!r}")
@@ -42,12 +42,12 @@ def parse_micros(text: str) -> int:
 
 
 def name(obj: Object) -> str:
-    """`metadata.name`, or "" where there is none yet."""
+    """Return `metadata.name`, or "" if it is not set."""
     return str((obj.get("metadata") or {}).get("name") or "")
 
 
 def namespace(obj: Object) -> str:
-    """`metadata.namespace`, or "" for cluster-scoped objects."""
+    """Return `metadata.namespace`, or "" for a cluster-scoped object."""
     return str((obj.get("metadata") or {}).get("namespace") or "")
 
 
@@ -57,13 +57,13 @@ def finalizers(obj: Object) -> list[str]:
 
 
 def key(obj: Object) -> str:
-    """`namespace/name`, or `name` alone for cluster-scoped objects."""
+    """Return an object's key: `namespace/name`, or `name` if it is cluster-scoped."""
     space = namespace(obj)
     return f"{space}/{name(obj)}" if space else name(obj)
 
 
 def split_key(text: str) -> tuple[str, str]:
-    """(namespace, name) of what `key` returned."""
+    """Split an object key into its namespace and name."""
     space, _, own = text.rpartition("/")
     return space, own
 
@@ -75,13 +75,13 @@ def zone(node: Object) -> str:
 
 
 def group_version(api_version: str) -> tuple[str, str]:
-    """("apps", "v1") of "apps/v1"; ("", "v1") of "v1"."""
+    """Split an apiVersion into group and version. The group of "v1" is ""."""
     group, _, version = api_version.rpartition("/")
     return group, version
 
 
 def owner_reference(owner: Object, controller: bool = True) -> Object:
-    """The entry that makes `owner` the (controlling) owner of another object."""
+    """Build an owner reference to `owner`, optionally marked as the controller."""
     reference = {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -92,7 +92,7 @@ def owner_reference(owner: Object, controller: bool = True) -> Object:
 
 
 def controller_of(obj: Object) -> Object | None:
-    """The owner reference with `controller: true`, if there is one."""
+    """Return the object's owner reference that has `controller: true`, or None."""
     for reference in (obj.get("metadata") or {}).get("ownerReferences") or ():
         if reference.get("controller"):
             found: Object = reference
@@ -107,7 +107,7 @@ def observed_generation(obj: Object) -> Object:
 
 
 def condition(obj: Object, type_: str) -> Object | None:
-    """The entry of `status.conditions` of that type."""
+    """Return the status condition of the given type, or None."""
     for entry in (obj.get("status") or {}).get("conditions") or ():
         if entry.get("type") == type_:
             found: Object = entry
@@ -116,15 +116,15 @@ def condition(obj: Object, type_: str) -> Object | None:
 
 
 def condition_is(obj: Object, type_: str, status: str = "True") -> bool:
-    """Whether the condition exists and has that status."""
+    """Return whether the object has a condition with the given type and status."""
     entry = condition(obj, type_)
     return entry is not None and entry.get("status") == status
 
 
 def set_condition(obj: Object, new: Object, now_s: float) -> bool:
-    """Put a condition into `status.conditions` in place; True if anything changed.
+    """Add or replace a status condition in place, and return whether anything changed.
 
-    It replaces the old one of its type. `lastTransitionTime` moves only when the status does.
+    `lastTransitionTime` is updated only if the condition's status changes.
     """
     old = condition(obj, new["type"])
     if old is None:

@@ -1,4 +1,4 @@
-"""Whether a pod may run on a node: node name, selector, affinity, tolerations. Pure."""
+"""Decides whether a pod may run on a node, based on its selector, affinity and tolerations."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TO_BE_DELETED = "ToBeDeletedByClusterAutoscaler"
 
 
 def fits_affinity(spec: Object, node: Object) -> bool:
-    """nodeSelector and the required terms of nodeAffinity; terms are alternatives."""
+    """Return whether a node satisfies the pod's nodeSelector and required node affinity."""
     labels = node["metadata"].get("labels") or {}
     if not (spec.get("nodeSelector") or {}).items() <= labels.items():
         return False
@@ -24,7 +24,7 @@ def fits_affinity(spec: Object, node: Object) -> bool:
 
 
 def untolerated(tolerations: Sequence[Object], node: Object, effects: Sequence[str]) -> bool:
-    """Whether the node has a taint with one of the effects that no toleration covers."""
+    """Return whether the node has an untolerated taint with one of the given effects."""
     present = (node.get("spec") or {}).get("taints") or ()
     return any(
         taint["effect"] in effects and not any(tolerates(t, taint) for t in tolerations)
@@ -33,7 +33,7 @@ def untolerated(tolerations: Sequence[Object], node: Object, effects: Sequence[s
 
 
 def tolerates(toleration: Object, taint: Object) -> bool:
-    """As upstream's Toleration.ToleratesTaint: an empty key or effect means any."""
+    """Return whether a toleration matches a taint. An empty key or effect matches any value."""
     if toleration.get("effect") and toleration["effect"] != taint["effect"]:
         return False
     if toleration.get("key") and toleration["key"] != taint["key"]:

@@ -1,4 +1,4 @@
-"""Matches the node selector terms of pods and volumes against nodes (pure)."""
+"""Matches the node selector terms of pods and volumes against nodes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _OPERATORS = {
 
 
 def any_term(terms: Sequence[Object], node: Object) -> bool:
-    """Terms are alternatives; an empty one matches no node."""
+    """Return whether a node matches any of the terms. An empty term matches no node."""
     return any(_term(term, node) for term in terms)
 
 

@@ -26,7 +26,7 @@ def resolve(obj: dict[str, Any], type_name: str) -> None:
 
 
 def contains_null(value: Any) -> bool:
-    """Return whether the value contains a null. Most objects do not, and are skipped."""
+    """Return whether a value contains a null at any depth."""
     try:
         if b"null" not in json_codec.encode(value):
             return False
@@ -83,7 +83,7 @@ def _value(value: Any, type_: str) -> None:
 
 
 def drop(obj: dict[str, Any]) -> None:
-    """In place: a null field is an absent field, as in Go's structs."""
+    """Remove null fields recursively, in place. As in Go's structs, null means absent."""
     for key in [k for k, v in obj.items() if v is None]:
         del obj[key]
     for value in obj.values():

@@ -1,9 +1,9 @@
-"""Gives an object the form that it has after a round trip through upstream's Go structs.
+"""Normalizes an object as if it had been decoded into upstream's Go structs and re-encoded.
 
 Empty fields with `omitempty` are dropped, so `labels: {}`, `hostNetwork: false` and `value: ""` are
-neither stored nor a change. Fields that Go always serializes are added with their zero values, so
-that a JSON patch finds `metadata` in every pod template. Timestamps are converted to UTC. The one
-difference is that fields which Go serializes as null stay absent.
+not stored and do not count as changes. Fields that Go always serializes are added with their zero
+values, so that a JSON patch finds `metadata` in every pod template. Timestamps are converted to
+UTC. The only difference is that fields that Go serializes as null stay absent.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def zeros(type_name: str) -> dict[str, Any]:
 
 
 def zero_status(obj: dict[str, Any]) -> dict[str, Any]:
-    """Return the status that a new object of this kind has in Go."""
+    """Return the empty status that upstream gives a new object of this kind."""
     status: dict[str, Any] = {}
     type_name = schema.type_for(obj.get("apiVersion", ""), obj.get("kind", ""))
     if type_name is not None and "status" in _struct(type_name).below:
@@ -94,9 +94,9 @@ def zero_status(obj: dict[str, Any]) -> dict[str, Any]:
 
 
 def drop(obj: dict[str, Any], type_name: str, only: Container[str] | None = None) -> None:
-    """Normalize an object in place. Its types must have been checked.
+    """Normalize an object in place. Its field types must already have been checked.
 
-    If `obj` is a part of an object, `only` names the fields that belong to the part.
+    If `obj` is a partial object, `only` names the fields to consider.
     """
     struct = _struct(type_name)
     if not all(obj.values()):

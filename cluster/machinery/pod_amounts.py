@@ -1,4 +1,4 @@
-"""Total requests and limits of a pod's containers. Pure."""
+"""Computes the total requests and limits of a pod's containers."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ Amounts = dict[str, int]
 
 
 def of_containers(spec: Object, of: Callable[[Object], Amounts]) -> Amounts:
-    """Return the sum of the containers, or the peak during initialization if that is higher.
+    """Return the sum of the containers' resources, or the init phase's peak if that is higher.
 
-    Sidecars count in both (KEP-753). `of` returns a container's own amounts as a new dict.
+    Sidecars count towards both values (KEP-753). The `of` callback must return a container's own
+    amounts as a new dict.
     """
     total: Amounts = {}
     for container in spec.get("containers") or ():

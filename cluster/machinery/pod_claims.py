@@ -1,4 +1,4 @@
-"""The ResourceClaims of a pod, whether it names them or they were generated for it (pure)."""
+"""Finds the ResourceClaims of a pod, both those that it names and those generated for it."""
 
 from __future__ import annotations
 
@@ -24,6 +24,6 @@ def of_extended_resources(pod: Object) -> Object:
 
 
 def existing(pod: Object) -> list[str]:
-    """All claims that the pod uses."""
+    """Return the names of all ResourceClaims that the pod uses."""
     for_resources = of_extended_resources(pod).get("resourceClaimName")
     return [claim for claim in (*names(pod).values(), for_resources) if claim]

@@ -1,7 +1,7 @@
-"""Type-checks a ValidatingAdmissionPolicy against the kinds that it matches (pure).
+"""Type-checks a ValidatingAdmissionPolicy against the kinds that it matches.
 
-A policy is stored even if it fails, because the matched kinds may differ or may not exist yet.
-Problems are reported in its status.
+A policy is stored even if the check fails, because the matched kinds may have different schemas or
+may not exist yet. Problems are reported in the policy's status.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MAX_KINDS = 10
 
 
 def warnings(policy: Object, find_kind: FindKind, find_type: FindType) -> list[Object]:
-    """The ExpressionWarnings of the policy's status."""
+    """Type-check a policy, and return the ExpressionWarnings for its status."""
     spec = policy.get("spec") or {}
     found = kinds(spec, find_kind)
     typed = [(kind, type_) for kind in found if (type_ := find_type(kind)) is not None]

@@ -10,7 +10,7 @@ def class_of(spec: Object) -> str:
     """Return Guaranteed, Burstable or BestEffort.
 
     The class depends on the pod-level CPU and memory if they are set (KEP-2837), and otherwise on
-    those of all containers.
+    the CPU and memory of all containers.
     """
     if spec.get("resources") and any(_amounts(spec, part) for part in ("requests", "limits")):
         return _class_of([_amounts(spec, "requests")], [_amounts(spec, "limits")])

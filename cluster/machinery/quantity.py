@@ -1,6 +1,6 @@
-"""Quantities ("100m", "1.5Gi", "1e3"): exact numbers with a suffix.
+"""Parses and formats resource quantities, such as "100m", "1.5Gi" and "1e3".
 
-A parsed quantity is an int of nano units (the finest that upstream keeps; finer is rounded up).
+A parsed quantity is an integer number of nano units. As upstream, finer precision is rounded up.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ MAX_EXPONENT = 64
 
 
 class QuantityError(ValueError):
-    """Not a quantity; the message is upstream's."""
+    """The text is not a valid quantity. The message is the same as upstream's."""
 
 
 FORMAT_WRONG = (
@@ -30,7 +30,7 @@ SUFFIX_WRONG = "unable to parse quantity's suffix"
 
 
 def _scale(suffix: str) -> tuple[int, int]:
-    """(numerator, denominator) of the suffix."""
+    """Return the multiplier of a suffix as (numerator, denominator)."""
     if suffix in _BINARY:
         return int(1024 ** _BINARY[suffix]), 1
     power: int | None = _DECIMAL.get(suffix)
@@ -64,25 +64,25 @@ def parse(text: str | int | float) -> int:
 
 
 def milli(text: str | int | float) -> int:
-    """Return thousandths, rounded up. This is the unit of CPU."""
+    """Return a quantity in thousandths, rounded up, such as CPU in millicores."""
     return _ceil(parse(text), 10**6)
 
 
 def value(text: str | int | float) -> int:
-    """Return whole units, rounded up. This is the unit of memory."""
+    """Return a quantity in whole units, rounded up, such as memory in bytes."""
     return _ceil(parse(text), NANO)
 
 
 def _ceil(nano: int, unit: int) -> int:
-    """Away from zero, as upstream rounds."""
+    """Convert nano units to a larger unit, rounding away from zero as upstream does."""
     return -(-nano // unit) if nano >= 0 else nano // unit
 
 
 @lru_cache(maxsize=4096)
 def canonical(text: str | int | float) -> str:
-    """The same amount as upstream prints it: "0.5" is "500m", "1024Ki" is "1Mi".
+    """Return a quantity's canonical form: "0.5" becomes "500m", and "1024Ki" becomes "1Mi".
 
-    What is canonical stays. (Go keeps "1.500" as it is; here that is "1500m" like all else.)
+    Unlike Go, which leaves "1.500" unchanged, this function returns "1500m".
     """
     raw = text if isinstance(text, str) else str(text)
     suffix = raw.lstrip("+-0123456789.")
@@ -95,7 +95,7 @@ def canonical(text: str | int | float) -> str:
 
 
 def _trimmed(nano: int) -> tuple[int, int]:
-    """(mantissa, power of ten), the power a multiple of three and as large as it can be."""
+    """Split an amount into a mantissa and the largest possible power of ten divisible by three."""
     power = -9
     while nano and nano % 1000 == 0 and power < 18:
         nano, power = nano // 1000, power + 3
@@ -110,7 +110,7 @@ def _exponent(nano: int) -> str:
 def format(nano: int, binary: bool = False) -> str:
     """Format an amount with the largest suffix that leaves an integer.
 
-    With `binary`, a binary suffix is used if there is one.
+    With `binary`, a binary suffix such as Mi is used if it represents the amount exactly.
     """
     if nano == 0:
         return "0"

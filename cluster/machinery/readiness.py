@@ -1,4 +1,4 @@
-"""Decides whether an object is ready. Pure."""
+"""Decides whether an object is ready."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ def _replicas(obj: Object) -> bool:
 
 
 def _deployment(obj: Object) -> bool:
-    """During a rollout, the ready pods may all be old ones; `replicas` counts both."""
+    """Return whether all of a Deployment's replicas are updated and ready.
+
+    The ready count alone is not enough, because during a rollout the ready pods may all be old.
+    """
     counters = "replicas", "readyReplicas", "updatedReplicas"
     return _all_ready(obj, obj["spec"].get("replicas", 1), *counters)
 

@@ -17,12 +17,12 @@ _OPTIONS.max_mem = 8 << 20
 
 
 class RegexError(ValueError):
-    """The pattern is not one of RE2's; the message says why."""
+    """The pattern is not a valid RE2 expression. The message gives the reason."""
 
 
 @lru_cache(maxsize=512)
 def compile(pattern: str) -> Any:
-    """The compiled pattern. Raises RegexError."""
+    """Compile a pattern. Raises RegexError if it is invalid."""
     try:
         return re2.compile(pattern, options=_OPTIONS)
     except re2.error as error:
@@ -32,5 +32,5 @@ def compile(pattern: str) -> Any:
 
 
 def search(pattern: str, text: str) -> bool:
-    """Whether it matches anywhere."""
+    """Return whether the pattern matches anywhere in the text."""
     return compile(pattern).search(text) is not None

@@ -1,9 +1,9 @@
-"""The reports from which controllers learn that a node cannot program an object. Pure.
+"""The reports through which nodes notify controllers of objects that they cannot program.
 
 All nodes share one ConfigMap per component, with one report per rejected object. The first node
 that rejects an object holds its report, so the number of writes does not depend on the number of
 nodes. A holder that no longer rejects the object releases the report, and another node may take it
-over. Any node deletes a report that was released or that its holder has stopped renewing.
+over. Any node can delete a report that was released or that its holder has stopped renewing.
 """
 
 from __future__ import annotations
@@ -81,10 +81,10 @@ def about(config_map: Object | None, obj: Object) -> Report | None:
 def changes(
     stored: Reports, unchanged_s: Mapping[str, float], node: str, own: Reports
 ) -> dict[str, Report | None]:
-    """Return the reports that this node should write; None deletes a report.
+    """Return the reports that this node should write. A value of None deletes a report.
 
-    `own` is what the node rejects. `unchanged_s` is how long the node has seen each stored report
-    unchanged, so that the result does not depend on the clocks of other nodes.
+    `own` holds the objects that this node rejects. `unchanged_s` is how long the node has seen each
+    stored report unchanged, so the result does not depend on the clocks of other nodes.
     """
     is_due = any(unchanged_s[uid] >= RENEW_S for uid in stored if stored[uid].holder == node)
     found: dict[str, Report | None] = {}
@@ -104,7 +104,11 @@ def changes(
 
 
 def _that_fit(new: Reports, stored: Iterable[Report]) -> dict[str, Report]:
-    """Limit the size per namespace, so that one tenant cannot displace the reports of others."""
+    """Return the new reports that fit within the size limits.
+
+    Each namespace has its own limit, so that one tenant cannot displace the reports of other
+    tenants.
+    """
     if not new:
         return {}
     used, fitting = Counter[str](), {}

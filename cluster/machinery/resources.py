@@ -1,4 +1,4 @@
-"""Every resource of the API: its names, scope, verbs and subresources (from the tables)."""
+"""The built-in API resources, with their names, scopes, verbs and subresources."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery import meta, tables
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
-    """`deployments/scale`: its own kind (autoscaling/v1 Scale) and verbs."""
+    """A subresource such as `deployments/scale`, which has its own kind and verbs."""
 
     name: str
     group: str
@@ -27,7 +27,7 @@ class Subresource:
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """One kind under one group and version, as it is served."""
+    """An API resource: one kind, served under one group and version."""
 
     group: str
     version: str
@@ -43,31 +43,31 @@ class Resource:
 
     @property
     def list_kind(self) -> str:
-        """The kind of a list. A CRD can choose its own."""
+        """The kind of this resource's lists. A CRD can override the default."""
         return self.listed_as or f"{self.kind}List"
 
     @property
     def api_version(self) -> str:
-        """For example `apps/v1`, or `v1` for the core group."""
+        """The apiVersion, such as `apps/v1`, or `v1` for the core group."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
     def group_resource(self) -> str:
-        """For example `deployments.apps`, or `pods` for the core group."""
+        """The plural name with the group, such as `deployments.apps`. The core group is omitted."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def group_kind(self) -> str:
-        """For example `Deployment.apps`, or `Pod` for the core group."""
+        """The kind with the group, such as `Deployment.apps`, or `Pod` for the core group."""
         return f"{self.kind}.{self.group}" if self.group else self.kind
 
     @property
     def stable(self) -> bool:
-        """Whether the version is neither alpha nor beta. Those are disabled by default."""
+        """Whether the version is stable. Alpha and beta versions are disabled by default."""
         return "alpha" not in self.version and "beta" not in self.version
 
     def subresource(self, name: str) -> Subresource | None:
-        """The subresource of that name."""
+        """Return the subresource with this name, or None."""
         return next((s for s in self.subresources if s.name == name), None)
 
 
@@ -105,7 +105,7 @@ ALL: tuple[Resource, ...] = tuple(_resource(row) for row in tables.load("resourc
 
 
 def _preference(resource: Resource) -> tuple[bool, bool, int]:
-    """The core group first, then stable versions, then the newer ("v2" before "v1")."""
+    """Return a sort key that prefers the core group, then stable versions, then newer versions."""
     digits = resource.version.removeprefix("v").split("alpha")[0].split("beta")[0]
     return resource.group != "", not resource.stable, -int(digits)
 
@@ -126,10 +126,13 @@ def _by_kind() -> dict[tuple[str, str], Resource]:
 
 
 def find(name: str) -> Resource:
-    """By "pods", "deployments.apps" or "apps/v1/deployments"; KeyError when there is none."""
+    """Find a resource by a name such as "pods", "deployments.apps" or "apps/v1/deployments".
+
+    Raises KeyError if there is no such resource.
+    """
     return _by_name()[name]
 
 
 def for_kind(api_version: str, kind: str) -> Resource | None:
-    """The resource whose objects have this apiVersion and kind."""
+    """Return the resource whose objects have this apiVersion and kind, or None."""
     return _by_kind().get((api_version, kind))

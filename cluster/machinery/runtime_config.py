@@ -56,7 +56,7 @@ def resolve(entries: Mapping[str, bool]) -> tuple[list[str], list[str]]:
 
 
 def _keys(resource: Resource) -> tuple[str, ...]:
-    """Return the entries that can switch a resource, the most specific first."""
+    """Return the `--runtime-config` keys that apply to a resource, the most specific first."""
     stage = "ga" if resource.stable else "beta" if "beta" in resource.version else "alpha"
     version = resource.api_version
     core = () if resource.group else ("api/v1", "/v1", "api/legacy")

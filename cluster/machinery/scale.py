@@ -15,7 +15,7 @@ _COPIED = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 @dataclass(frozen=True, slots=True)
 class ScalePaths:
-    """Paths of field names; an empty selector path shows none."""
+    """The field paths that back a kind's `/scale` subresource. The selector path may be empty."""
 
     spec_replicas: tuple[str, ...]
     status_replicas: tuple[str, ...]
@@ -58,14 +58,14 @@ WORKLOAD = ScalePaths(("spec", "replicas"), ("status", "replicas"), ("spec", "se
 
 
 def at(obj: Any, path: tuple[str, ...]) -> Any:
-    """The value at a path of field names, or None."""
+    """Return the value at a path of field names, or None."""
     for name in path:
         obj = obj.get(name) if isinstance(obj, Mapping) else None
     return obj
 
 
 def _selector_text(found: Any) -> str:
-    """Format a workload's LabelSelector. A custom resource already has the text."""
+    """Format a workload's LabelSelector as text. A custom resource's selector is already text."""
     if not isinstance(found, Mapping):
         return str(found or "")
     terms = [(key, f"{key}={value}") for key, value in (found.get("matchLabels") or {}).items()]

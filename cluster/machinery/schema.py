@@ -29,9 +29,10 @@ class Field:
     """One field of a type.
 
     `type` is a scalar ("string", "integer:int32", "integer:int64", "boolean", "string:byte",
-    "number:double"), a type name, or one of those behind "[]" (list) or "{}" (map of strings
-    to it). `enum`: the values that it, or its elements, can have; empty if there is no such list.
-    `number` is 0 and `wire` "" where the field is not in the protobuf message itself.
+    "number:double") or a type name. The prefix "[]" marks a list of that type, and "{}" a map with
+    string keys. `enum` lists the allowed values of the field or its elements, and is empty if any
+    value is allowed. `number` is 0 and `wire` is "" if the field is not directly in the protobuf
+    message.
     """
 
     type: str
@@ -56,13 +57,13 @@ class Field:
 
     @property
     def element(self) -> str:
-        """The type of a list's or map's elements; the type itself otherwise."""
+        """The element type of a list or map. For other fields, this is the field's own type."""
         return self.type[2:] if self.type[:2] in ("[]", "{}") else self.type
 
 
 @dataclass(frozen=True, slots=True)
 class WireField:
-    """A field that exists in protobuf only; `label` is optional, repeated or map."""
+    """A field that exists only in protobuf. `label` is "optional", "repeated" or "map"."""
 
     wire: str
     number: int
@@ -71,10 +72,11 @@ class WireField:
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """A type: its fields, or `scalar` for types that are one JSON value ("any": whatever).
+    """The definition of an API type.
 
-    If they are unset, Go serializes the `written` fields as zero values and the `nullable` fields
-    as null.
+    A struct has `fields`. A type that is a single JSON value has `scalar` instead, where "any"
+    allows any value. When they are unset, Go serializes the `written` fields as zero values and the
+    `nullable` fields as null.
     """
 
     name: str
@@ -141,13 +143,13 @@ def _field(row: list[Any]) -> Field:
 
 
 def find(type_name: str) -> Definition | None:
-    """The definition of a type, or None for a scalar or a name that is not in the API."""
+    """Return the definition of a type, or None for a scalar or an unknown name."""
     return definition(type_name) if type_name in _rows() else None
 
 
 @cache
 def definition(type_name: str) -> Definition:
-    """The definition of a type; KeyError when the API has no such type."""
+    """Return the definition of a type. Raises KeyError if the API has no such type."""
     row = _rows()[type_name]
     return Definition(
         name=type_name,
@@ -165,7 +167,7 @@ def definition(type_name: str) -> Definition:
 
 @cache
 def message(type_name: str) -> Mapping[str, WireField] | None:
-    """The fields of a protobuf message that has no schema of its own."""
+    """Return the fields of a protobuf message that has no schema of its own, or None."""
     row = _messages().get(type_name)
     return None if row is None else {n: WireField(*f) for n, f in row.items()}
 
@@ -180,10 +182,10 @@ def _by_kind() -> dict[tuple[str, str], str]:
 
 
 def type_for(api_version: str, kind: str) -> str | None:
-    """The type name of an object with this apiVersion and kind."""
+    """Return the type name for this apiVersion and kind, or None."""
     return _by_kind().get((api_version, kind))
 
 
 def all_types() -> tuple[str, ...]:
-    """Every type name of the tables."""
+    """Return the names of all types in the schema tables."""
     return tuple(_rows())

@@ -1,4 +1,4 @@
-"""The API's kinds as CEL types, for type-checking expressions (pure).
+"""Presents the built-in API types as CEL types, for type-checking expressions.
 
 Types can be recursive, so fields are resolved lazily.
 """

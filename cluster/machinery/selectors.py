@@ -1,4 +1,4 @@
-"""Label and field selectors: parsed once, matched often."""
+"""Parses and evaluates label selectors and field selectors."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ _INTEGER = re.compile(r"[+-]?[0-9]{1,64}")
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """`key operator values`; operators: in, notin, exists, !, gt, lt."""
+    """One label requirement. `operator` is "in", "notin", "exists", "!", "gt" or "lt"."""
 
     key: str
     operator: str
     values: tuple[str, ...] = ()
 
     def matches(self, labels: Labels) -> bool:
-        """As upstream: `notin` holds where the label is missing."""
+        """Return whether the labels satisfy the requirement. A missing label satisfies `notin`."""
         found = labels.get(self.key)
         if self.operator == "in":
             return found is not None and found in self.values
@@ -63,7 +63,10 @@ def _integer(text: str) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class LabelSelector:
-    """All requirements must hold; `nothing` matches no object (a selector that is absent)."""
+    """A label selector, which matches if all its requirements are satisfied.
+
+    If `nothing` is set, the selector is absent and matches no object.
+    """
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
@@ -77,7 +80,7 @@ class LabelSelector:
 
     @property
     def empty(self) -> bool:
-        """Whether it selects everything."""
+        """Whether the selector has no requirements, and so matches everything."""
         return not self.requirements and not self.nothing
 
     def __str__(self) -> str:
@@ -89,7 +92,7 @@ NOTHING = LabelSelector(nothing=True)
 
 
 def is_label_key(key: str) -> bool:
-    """A qualified name: an optional DNS prefix, a slash, and up to 63 characters."""
+    """Return whether a key is a qualified name of up to 63 characters, with an optional prefix."""
     prefix, slash, own = key.rpartition("/")
     if slash and (len(prefix) > 253 or not _PREFIX.fullmatch(prefix)):
         return False
@@ -97,7 +100,10 @@ def is_label_key(key: str) -> bool:
 
 
 def is_label_value(value: str) -> bool:
-    """Empty, or up to 63 characters that begin and end with a letter or digit."""
+    """Return whether a string is a valid label value.
+
+    A value is empty, or has up to 63 characters and begins and ends with a letter or digit.
+    """
     return value == "" or (len(value) <= 63 and _NAME.fullmatch(value) is not None)
 
 
@@ -105,7 +111,7 @@ _OPERATORS_IN_TEXT = frozenset({"", "=", "==", "!=", "<", ">", "(", ")", ",", "!
 
 
 class _Parser:
-    """Recursive descent over the tokens of a label selector."""
+    """A recursive descent parser for label selectors."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -238,7 +244,7 @@ def from_labels(labels: Labels | None) -> LabelSelector:
 
 @dataclass(frozen=True, slots=True)
 class FieldRequirement:
-    """`path=value` (`equal`) or `path!=value`."""
+    """One field requirement: `path=value` if `equal` is set, and `path!=value` otherwise."""
 
     path: str
     equal: bool
@@ -247,21 +253,21 @@ class FieldRequirement:
 
 @dataclass(frozen=True, slots=True)
 class FieldSelector:
-    """All requirements must hold on the object's own fields."""
+    """A field selector, which matches if all its requirements are satisfied."""
 
     requirements: tuple[FieldRequirement, ...] = ()
 
     @property
     def empty(self) -> bool:
-        """Whether it selects everything."""
+        """Whether the selector has no requirements, and so matches everything."""
         return not self.requirements
 
     def exact(self, path: str) -> str | None:
-        """The value that this path must have, if one is demanded."""
+        """Return the exact value that the selector requires for a field, or None."""
         return next((r.value for r in self.requirements if r.path == path and r.equal), None)
 
     def matches(self, obj: Mapping[str, Any]) -> bool:
-        """A missing field counts as its zero value, as in Go."""
+        """Return whether an object matches. As in Go, a missing field has its zero value."""
         return all((field_text(obj, r.path) == r.value) == r.equal for r in self.requirements)
 
 
@@ -275,7 +281,7 @@ def _steps(path: str) -> tuple[str, ...]:
 
 
 def field_text(obj: Mapping[str, Any], path: str) -> str:
-    """The text that a field selector compares: booleans as true/false, numbers in digits."""
+    """Return a field's value as the string that a field selector compares with."""
     found: Any = obj
     for step in _steps(path):
         found = found.get(step) if isinstance(found, dict) else None
@@ -285,7 +291,10 @@ def field_text(obj: Mapping[str, Any], path: str) -> str:
 
 
 def parse_fields(text: str) -> FieldSelector:
-    """`a.b=c,d!=e` (commas, equal signs and backslashes escaped by a backslash)."""
+    """Parse a field selector such as `a.b=c,d!=e`.
+
+    A backslash escapes a comma, an equals sign or another backslash.
+    """
     terms = _split_terms(text) if text.strip() else []
     return FieldSelector(tuple(_field_term(term) for term in terms if term.strip()))
 

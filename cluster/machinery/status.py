@@ -1,4 +1,4 @@
-"""The `Status` object that a client gets when a request fails, as an exception."""
+"""API errors: exceptions that hold the `Status` object which the client receives."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class ApiError(Exception):
 
 
 class ResourceVersionTooLarge(ApiError):
-    """504: the cache has not reached the requested version yet."""
+    """The cache has not reached the requested resource version yet (HTTP 504)."""
 
 
 def failure(code: int, reason: str, message: str, details: Status | None = None) -> ApiError:
@@ -92,12 +92,12 @@ def _with_details(code: int, reason: str, text: str, resource: Named, name: str)
 
 
 def not_found(resource: Named, name: str) -> ApiError:
-    """404: there is no such object."""
+    """Build a 404 error for an object that does not exist."""
     return _with_details(404, "NotFound", "not found", resource, name)
 
 
 def already_exists(resource: Named, name: str, *, is_terminating: bool = False) -> ApiError:
-    """409: an object with that name exists."""
+    """Build a 409 error for an object whose name is already in use."""
     prefix = "object is being deleted: " if is_terminating else ""
     message = f'{prefix}{_text(resource)} "{name}" already exists'
     return failure(409, "AlreadyExists", message, _details(resource, name))
@@ -109,7 +109,7 @@ STALE = (
 
 
 def conflict(resource: Named, name: str, text: str = STALE) -> ApiError:
-    """409: by default, the update was made against a stale resourceVersion."""
+    """Build a 409 Conflict error. The default message reports a stale resourceVersion."""
     message = f'Operation cannot be fulfilled on {_text(resource)} "{name}": {text}'
     return failure(409, "Conflict", message, _details(resource, name))
 
@@ -120,7 +120,10 @@ def causes_of(causes: Iterable[Cause]) -> list[Status]:
 
 
 def invalid(kind: str, name: str, causes: Sequence[Cause]) -> ApiError:
-    """422: `kind` is the group kind ("Deployment.apps", "Pod"); causes name the fields."""
+    """Build a 422 error with one cause per invalid field.
+
+    `kind` is the group kind, such as "Deployment.apps" or "Pod".
+    """
     plain, _, group = kind.partition(".")
     causes, omitted = causes[: limits.MAX_CAUSES], len(causes) - limits.MAX_CAUSES
     texts = list(dict.fromkeys(str(cause) for cause in causes))
@@ -133,17 +136,17 @@ def invalid(kind: str, name: str, causes: Sequence[Cause]) -> ApiError:
 
 
 def bad_request(message: str) -> ApiError:
-    """400: the request cannot be understood."""
+    """Build a 400 error for a malformed request."""
     return failure(400, "BadRequest", message)
 
 
 def unauthorized(message: str = "Unauthorized") -> ApiError:
-    """401: the client is not authenticated."""
+    """Build a 401 error for a client that is not authenticated."""
     return failure(401, "Unauthorized", message)
 
 
 def forbidden(resource: Named, name: str, text: str) -> ApiError:
-    """403: `pods "x" is forbidden: text`."""
+    """Build a 403 error with a message such as `pods "x" is forbidden: ...`."""
     subject = f'{_text(resource)} "{name}"' if name else _text(resource)
     details = _details(resource, name)
     return failure(403, "Forbidden", f"{subject} is forbidden: {text}", details)
@@ -152,26 +155,26 @@ def forbidden(resource: Named, name: str, text: str) -> ApiError:
 def path_not_found(
     message: str = "the server could not find the requested resource",
 ) -> ApiError:
-    """404 for a path that nothing serves."""
+    """Build a 404 error for a path that the server does not serve."""
     return failure(404, "NotFound", message, {})
 
 
 def method_not_allowed(resource: Named, action: str) -> ApiError:
-    """405: the resource does not support this verb."""
+    """Build a 405 error for a verb that the resource does not support."""
     message = f"{action} is not supported on resources of kind {_text(resource)!r}"
     message = message.replace("'", '"')
     return failure(405, "MethodNotAllowed", message, _details(resource, ""))
 
 
 def not_acceptable(accepted: Sequence[str]) -> ApiError:
-    """406: none of the asked-for media types can be produced."""
+    """Build a 406 error for a request that accepts none of the available media types."""
     listed = ", ".join(accepted)
     message = f"only the following media types are accepted: {listed}"
     return failure(406, "NotAcceptable", message)
 
 
 def unsupported_media_type(accepted: Sequence[str]) -> ApiError:
-    """415: the body's media type cannot be read."""
+    """Build a 415 error for a request body in an unsupported media type."""
     message = (
         "the body of the request was in an unknown format - accepted media types include: "
         + ", ".join(accepted)
@@ -180,39 +183,45 @@ def unsupported_media_type(accepted: Sequence[str]) -> ApiError:
 
 
 def gone(message: str) -> ApiError:
-    """410 Expired: the resourceVersion or continue token is too old."""
+    """Build a 410 Expired error for a resourceVersion or continue token that is too old."""
     return failure(410, "Expired", message)
 
 
 def request_entity_too_large(message: str) -> ApiError:
-    """413: the body is over the limit."""
+    """Build a 413 error for a request body that exceeds the size limit."""
     return failure(413, "RequestEntityTooLarge", f"Request entity too large: {message}")
 
 
 def too_many_requests(message: str, retry_after_s: int = 1) -> ApiError:
-    """429: retry after `retry_after_s`."""
+    """Build a 429 error that asks the client to retry after `retry_after_s` seconds."""
     details = {"retryAfterSeconds": retry_after_s}
     return failure(429, "TooManyRequests", message, details)
 
 
 def internal_error(message: str) -> ApiError:
-    """500: the server failed, not the request."""
+    """Build a 500 error for an internal server failure."""
     details = {"causes": [{"message": message}]}
     return failure(500, "InternalError", f"Internal error occurred: {message}", details)
 
 
 def service_unavailable(message: str) -> ApiError:
-    """503: try again later."""
+    """Build a 503 error for a temporarily unavailable server."""
     return failure(503, "ServiceUnavailable", message)
 
 
 def timeout(message: str) -> ApiError:
-    """504: whether the request took effect is not known, so clients must not just repeat it."""
+    """Build a 504 timeout error.
+
+    The request may or may not have taken effect, so clients must not retry it blindly.
+    """
     return failure(504, "Timeout", f"Timeout: {message}")
 
 
 def resource_version_too_large(wanted: int, current: int) -> ResourceVersionTooLarge:
-    """504 for a resourceVersion of the future; client-go looks for the cause."""
+    """Build a 504 error for a resourceVersion that is newer than the server's.
+
+    It includes the ResourceVersionTooLarge cause, which client-go checks for.
+    """
     message = f"Too large resource version: {wanted}, current: {current}"
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     details = {"causes": [cause], "retryAfterSeconds": 1}

@@ -21,7 +21,7 @@ _STATUS = frozenset({"status"})
 
 
 class Strategy:
-    """One per resource. Class attributes say how the resource differs from others."""
+    """The write rules of one resource. Subclasses override the attributes and hooks."""
 
     selectable: tuple[str, ...] = ()
     """Field paths that field selectors may name, besides the two of ALWAYS_SELECTABLE."""
@@ -47,7 +47,7 @@ class Strategy:
     """Whether `assign` fills in anything."""
 
     def fields(self, obj: Object) -> dict[str, str]:
-        """The selectable fields as text."""
+        """Return the values of the fields that field selectors can use, as strings."""
         return {path: field_text(obj, path) for path in self.selectable}
 
     def unowned(self, subresource: str) -> frozenset[str]:
@@ -57,7 +57,10 @@ class Strategy:
         return _STATUS if self.has_status and not subresource else frozenset()
 
     def as_sent(self, obj: Object) -> Object:
-        """Return the object with the values that `prepare` adds and that its writer owns."""
+        """Return the object with any values that `prepare` will add on behalf of the writer.
+
+        Field management assigns those values to the writer.
+        """
         return obj
 
     def prepare_create(self, obj: Object) -> None:
@@ -68,18 +71,18 @@ class Strategy:
             obj["metadata"]["generation"] = 1
 
     def empty_status(self, obj: Object) -> Object:
-        """The status of a new object: as Go writes an empty struct."""
+        """Return the initial status of a new object, which is Go's empty status struct."""
         return omitempty.zero_status(obj)
 
     def prepare_update(self, new: Object, old: Object) -> None:
-        """A write to the resource itself leaves the status alone."""
+        """Prepare an update of the main resource: keep the old status and update the generation."""
         if self.has_status:
             keep(new, old, "status")
         if self.counts_generation and self.is_changed(self.observed(new), self.observed(old)):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def prepare_status(self, new: Object, old: Object) -> None:
-        """A write to `/status` changes nothing else but metadata."""
+        """Prepare a write to `/status`, which may change only the status and the metadata."""
         for part in {*new, *old} - {"kind", "apiVersion", "metadata", "status"}:
             keep(new, old, part)
         for part in self.kept_by_status:
@@ -94,9 +97,10 @@ class Strategy:
         return validation.validate_update(new, old, subresource=subresource)
 
     def prepare(self, new: Object, old: Object, subresource: str) -> None:
-        """Restore the parts that a write through this subresource may not change.
+        """Restore the fields that a write through this subresource may not change.
 
-        Nothing is restored after a binding, which changes fields that clients cannot.
+        Nothing is restored for a pod binding, because it sets fields that clients cannot change
+        directly.
         """
         if subresource == "status":
             self.prepare_status(new, old)
@@ -110,14 +114,14 @@ class Strategy:
         raise NotImplementedError(subresource)
 
     def stamp(self, new: Object, old: Object, now_s: float) -> None:
-        """Fill in the times of an update, after `prepare`."""
+        """Set any timestamps that an update requires. This is called after `prepare`."""
 
     def observed(self, obj: Object) -> Any:
         """Return the part of the object whose changes increment the generation."""
         return obj.get("spec")
 
     def is_changed(self, new: Any, old: Any) -> bool:
-        """Compare two observed parts."""
+        """Return whether two results of `observed` differ."""
         return bool(new != old)
 
     def grace_s(self, obj: Object, asked_s: int | None) -> int:
@@ -125,23 +129,26 @@ class Strategy:
         return 0
 
     def mark_terminating(self, obj: Object) -> None:
-        """Called when a deletion has begun but the object stays for now."""
+        """Update an object whose deletion has begun but cannot complete yet."""
 
     def holders(self, obj: Object) -> Iterable[str]:
         """Return the finalizers that block the object's removal."""
         return obj["metadata"].get("finalizers") or ()
 
     def claims(self, obj: Object) -> Mapping[str, str]:
-        """Cluster-wide values that the object holds: claim key -> path of the field."""
+        """Return the cluster-wide unique values that the object holds, such as cluster IPs.
+
+        The result maps each value's claim key to the path of its field.
+        """
         return {}
 
     def assign(
         self, new: Object, old: Object | None, pick: Any, families: Sequence[str]
     ) -> list[Cause]:
-        """Assign values that must be claimed, and return any errors.
+        """Assign cluster-wide unique values, such as cluster IPs, and return any errors.
 
-        `pick(kind)` proposes a free value. `families` lists the cluster's IP families, primary
-        first.
+        `pick(kind)` proposes a free value. `families` lists the cluster's IP families, with the
+        primary family first.
         """
         return []
 
@@ -193,19 +200,19 @@ class ReturnedWhenDeleted(Strategy):
 
 
 class StatusOnly(Strategy):
-    """A status of its own, no generation."""
+    """The strategy for resources that have a status subresource but no generation."""
 
     has_status = True
 
 
 class SpecOnly(Strategy):
-    """Generation counts changes of spec; no status."""
+    """The strategy for resources that have no status. Spec changes increment the generation."""
 
     counts_generation = True
 
 
 class WholeObject(Strategy):
-    """Generation counts every change but those of metadata."""
+    """The strategy for resources whose generation counts every change outside the metadata."""
 
     counts_generation = True
 

@@ -23,8 +23,11 @@ __all__ = ["check", "check_types", "duplicate_fields", "prune"]
 
 @dataclass(frozen=True, slots=True)
 class _Struct:
-    """The fields of a type. `below` has the container ("[]", "{}" or "") and the type name of
-    each field that holds structs; a name rather than a `_Struct`, since types are recursive."""
+    """The allowed fields of a type.
+
+    `below` maps each field that holds structs to its container ("[]", "{}" or "") and its type
+    name. It stores names instead of `_Struct` objects, because types can be recursive.
+    """
 
     fields: frozenset[str]
     below: dict[str, tuple[str, str]]
@@ -37,7 +40,7 @@ def _is_struct(type_name: str) -> bool:
 
 @cache
 def _struct(type_name: str) -> _Struct | None:
-    """Return None for scalars and for types with arbitrary content."""
+    """Return the allowed fields of a type, or None if it is a scalar or has arbitrary content."""
     if not _is_struct(type_name):
         return None
     fields = schema.definition(type_name).fields
@@ -102,7 +105,7 @@ def _descend(
 
 
 class _DictWithDuplicates(dict[str, Any]):
-    """A JSON object that remembers which keys it was given twice."""
+    """A JSON object that records which keys occurred more than once."""
 
     repeated: tuple[str, ...]
 
@@ -127,10 +130,11 @@ def _key_ends(body: bytes) -> int:
 
 
 def _lost_no_key(body: bytes, value: Any) -> bool:
-    """Return True only if decoding `body` to `value` has certainly dropped no duplicate key.
+    """Return True if `body` certainly has no duplicate keys, given its decoded `value`.
 
-    A string can contain what looks like the end of a key. That counts in both texts, unless the
-    body spells it with an escape.
+    The check counts the key endings (`":`) in the body and in the re-encoded value. A string that
+    contains this sequence counts equally in both, unless the body escapes it, in which case the
+    result is False.
     """
     if _ESCAPED_KEY_END.search(body):
         return False

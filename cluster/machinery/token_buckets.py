@@ -1,4 +1,4 @@
-"""Token buckets by key: a burst, then a rate per second. Pure: the caller gives the time."""
+"""Per-key token bucket rate limiting. The caller passes in the current time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,10 @@ from collections.abc import Hashable
 
 
 class TokenBuckets:
-    """At most `keys_max` keys are kept; a dropped key starts with a full bucket."""
+    """One token bucket per key, for at most `keys_max` keys.
+
+    A key that was evicted starts again with a full bucket.
+    """
 
     def __init__(self, burst: float, per_s: float, keys_max: int) -> None:
         self._burst, self._per_s, self._keys_max = burst, per_s, keys_max
@@ -15,7 +18,7 @@ class TokenBuckets:
         """The remaining tokens of each key, and the time of the last update."""
 
     def spend(self, key: Hashable, now_s: float) -> bool:
-        """Take a token, if there is one."""
+        """Take a token from the key's bucket, and return whether one was available."""
         left, since_s = self._buckets.pop(key, (self._burst, now_s))
         left = min(self._burst, left + (now_s - since_s) * self._per_s)
         allowed = left >= 1

@@ -139,7 +139,7 @@ def _struct_checker(type_: str) -> Checker:
 
 
 def _bytes(value: Any, struct: str, path: str, found: list[str]) -> None:
-    if value is None:  # in a map: no bytes
+    if value is None:  # A null map value means no bytes.
         return
     if not isinstance(value, str):
         found.append(_wrong(value, "string:byte", struct, path))
@@ -154,7 +154,7 @@ def _bytes(value: Any, struct: str, path: str, found: list[str]) -> None:
 
 
 def _quantity(value: Any, struct: str, path: str, found: list[str]) -> None:
-    if value is None:  # in a map or a list: nothing
+    if value is None:  # Null is allowed in a map or a list.
         return
     if not isinstance(value, str | int | float) or isinstance(value, bool):
         found.append(_wrong(value, schema.QUANTITY, struct, path))

@@ -1,4 +1,7 @@
-"""Which volume a claim gets: the smallest that fits. Pure; as upstream's FindMatchingVolume."""
+"""Finds the smallest PersistentVolume that satisfies a claim.
+
+This follows upstream's FindMatchingVolume.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ def class_of(obj: Object) -> str:
 
 
 def is_bound_to(volume: Object, claim: Object) -> bool:
-    """Whether the volume names this claim, with its uid or (reserved by a user) without one."""
+    """Return whether the volume's `claimRef` refers to this claim.
+
+    A reference without a UID, as set by a user to reserve the volume, also counts.
+    """
     reference = volume["spec"].get("claimRef")
     if not reference:
         return False
@@ -44,7 +50,10 @@ def fits(volume: Object, claim: Object) -> bool:
 
 
 def mismatch(volume: Object, claim: Object) -> str | None:
-    """Return why the claim cannot use this volume. A reserved one may have another class."""
+    """Return the reason why the claim cannot use this volume, or "".
+
+    A volume that is reserved for the claim may have a different storage class.
+    """
     spec, wanted = volume["spec"], claim["spec"]
     asked = ((wanted.get("resources") or {}).get("requests") or {}).get("storage", "0")
     if volume["metadata"].get("deletionTimestamp"):
@@ -80,7 +89,11 @@ def selector_of(claim: Object) -> selectors.LabelSelector:
 
 
 def suits(volume: Object, claim: Object, selector: selectors.LabelSelector) -> bool:
-    """Whether it fits, and is reserved for the claim, or free and allowed by the selector."""
+    """Return whether a claim can be bound to a volume.
+
+    The volume must satisfy the claim's requirements. It must also be reserved for the claim, or be
+    available and match the claim's selector.
+    """
     if not fits(volume, claim):
         return False
     if volume["spec"].get("claimRef"):

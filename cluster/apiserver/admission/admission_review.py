@@ -1,4 +1,4 @@
-"""Builds AdmissionReview v1 requests for webhooks, and parses their responses. Pure."""
+"""Builds AdmissionReview v1 requests for webhooks, and parses their responses."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class InvalidResponse(Exception):
 
 @dataclass(frozen=True)
 class AdmissionResponse:
-    """A webhook's response. `status` is a Status or None, and `patch` a JSON patch."""
+    """A webhook's response. `status` is a Status or None, and `patch` is a JSON patch."""
 
     allowed: bool
     status: Object | None = None
@@ -33,7 +33,7 @@ class AdmissionResponse:
 
 
 def request(review: Review, shown: ConvertedWrite, uid: str) -> Object:
-    """Build the AdmissionReview in the version that a webhook asked for."""
+    """Build an AdmissionReview with the objects in the API version that the webhook requested."""
     asked = {
         "uid": uid,
         **request_of(review, shown.form),
@@ -84,7 +84,7 @@ def _patch(response: Mapping[str, Any]) -> list[Object]:
 
 
 def refusal(webhook: str, given: Object | None) -> status.ApiError:
-    """Build the error for a denial from the webhook's status, its name and an error code."""
+    """Build the error for a request that a webhook denied, from the Status that it returned."""
     found = dict(given or {})
     code = found.get("code") or 0
     by = f'admission webhook "{webhook}" denied the request'

@@ -1,6 +1,7 @@
-"""Checks who may approve and sign certificate requests, and which subjects are forbidden.
+"""Admission plugins for CertificateSigningRequests.
 
-These are upstream's CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
+They check who may approve and sign a request, and reject forbidden subjects. They correspond to
+upstream's CertificateApproval, CertificateSigning and CertificateSubjectRestriction.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ DECISIONS = ("Approved", "Denied")
 
 
 def _about(review: Review, subresource: str) -> tuple[Object, Object] | None:
-    """Return (new, old) if this updates the given subresource of a request."""
+    """Return the new and old CSR if the write updates the given CSR subresource, or else None."""
     resource = (review.resource.group, review.resource.plural, review.subresource)
     if resource != (GROUP, PLURAL, subresource) or review.new is None or review.old is None:
         return None
@@ -53,7 +54,7 @@ def signing(authorizer: Authorizer) -> Plugin:
 
 
 async def subject_restriction(review: Review) -> None:
-    """Reject requests for system:masters, which a careless approval would grant."""
+    """Reject CSRs for the group system:masters, so that one cannot be approved by mistake."""
     new = review.creates(PLURAL, GROUP)
     if new is not None:
         _refuse_masters(review, new)
@@ -74,7 +75,7 @@ def _refuse_masters(review: Review, new: Object) -> None:
 
 
 async def _require(review: Review, authorizer: Authorizer, verb: str, old: Object) -> None:
-    """Require a verb on the signer, or on all signers of its domain."""
+    """Check that the user may perform `verb` on the CSR's signer or on its whole domain."""
     signer = str(old["spec"].get("signerName"))
     for name in (signer, f"{signer.partition('/')[0]}/*"):
         asked = Attributes(review.user, verb, "", GROUP, "v1", "signers", "", "", name)

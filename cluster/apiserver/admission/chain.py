@@ -15,10 +15,10 @@ Operation = Literal["create", "update", "delete", "connect"]
 
 @dataclass(slots=True)
 class Rounds:
-    """The reinvocation state of the mutating phase.
+    """The reinvocation state of the mutating admission phase.
 
-    A plugin sets `again` when a webhook or policy has changed the object. The phase then runs again
-    with `second` set. `kept` holds each plugin's own state by name.
+    A plugin sets `again` when a webhook or policy has changed the object. The phase then runs a
+    second time, with `second` set. `kept` holds each plugin's own state, by plugin name.
     """
 
     second: bool = False
@@ -28,10 +28,11 @@ class Rounds:
 
 @dataclass(frozen=True, slots=True)
 class Review:
-    """One write. `new` is None for a deletion, and `old` for a creation.
+    """A write request as admission plugins see it.
 
-    Mutating plugins may change `new` in place. `options` are the request's, as in CreateOptions.
-    `warnings` are sent to the client, and `annotations` to the audit log.
+    `new` is None for a deletion, and `old` is None for a creation. Mutating plugins may modify
+    `new` in place. `options` holds the request's options, such as CreateOptions. `warnings` are
+    sent to the client, and `annotations` are written to the audit log.
     """
 
     operation: Operation
@@ -58,7 +59,7 @@ class Review:
             self.warnings.append(text)
 
     def creates(self, plural: str, group: str = "") -> Object | None:
-        """Return the new object if this write creates one of this resource, or None."""
+        """Return the new object if this write creates an object of the given resource, or None."""
         resource = self.resource
         if self.operation != "create" or self.subresource or resource.plural != plural:
             return None
@@ -70,7 +71,7 @@ REMEMBERED = 1024
 
 
 class About:
-    """Restricts a plugin to these resources."""
+    """Wraps a plugin so that it runs only for the given resources."""
 
     def __init__(self, plugin: Plugin, *plurals: str) -> None:
         self._plugin, self._plurals = plugin, frozenset(plurals)
@@ -106,7 +107,7 @@ class Chain:
         return found
 
     async def run(self, review: Review) -> None:
-        """Run both phases, for requests that are not stored."""
+        """Run the mutating and then the validating phase, for a request that stores no object."""
         await self.mutate(review)
         await self.validate(review)
 

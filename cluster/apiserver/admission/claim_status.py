@@ -1,7 +1,8 @@
-"""Authorizes ResourceClaim status changes: allocation by schedulers, devices by drivers.
+"""Authorizes changes to a ResourceClaim's status.
 
-Permission for `resourceclaims/status` is not enough, as with upstream's
-DRAResourceClaimGranularStatusAuthorization.
+Schedulers may change the allocation, and drivers may change the status of their devices. As with
+upstream's DRAResourceClaimGranularStatusAuthorization, permission for `resourceclaims/status` alone
+is not enough.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ NODE_NAME = "authentication.kubernetes.io/node-name"
 
 
 def check(authorizer: Authorizer) -> Plugin:
-    """Return the validating plugin."""
+    """Return the validating plugin that authorizes changes to a ResourceClaim's status."""
 
     async def plugin(review: Review) -> None:
         changed = (review.resource.group, review.resource.plural, review.subresource)
@@ -67,14 +68,14 @@ async def _may_tell_devices(
 
 
 def changed_drivers(new: Iterable[Object], old: Iterable[Object]) -> set[str]:
-    """Return the drivers of the entries that were added, removed or changed."""
+    """Return the names of the drivers whose device statuses were added, removed or changed."""
     before, after = ({identity(each): each for each in entries} for entries in (old, new))
     keys = before.keys() | after.keys()
     return {key[0] for key in keys if before.get(key) != after.get(key)}
 
 
 async def _refused(authorizer: Authorizer, asked: list[Attributes]) -> str:
-    """Return why none of these requests is allowed, or "" if one is."""
+    """Return "" if any of the requests is authorized, or else the message of the first denial."""
     reasons = []
     for each in asked:
         decision = await authorizer.decide(each)

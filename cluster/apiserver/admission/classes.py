@@ -1,5 +1,6 @@
-"""The plugins for classes: DefaultStorageClass, DefaultIngressClass, RuntimeClass and
-PersistentVolumeClaimResize.
+"""Admission plugins that apply StorageClasses, IngressClasses and RuntimeClasses.
+
+These are DefaultStorageClass, DefaultIngressClass, RuntimeClass and PersistentVolumeClaimResize.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ def _annotations(obj: Object) -> dict[str, str]:
 
 
 def default_storage_class(classes: ListClasses) -> Plugin:
-    """Give the default class to a claim without one. An explicit "" means no class."""
+    """Return the plugin that sets the default StorageClass on claims that specify no class.
+
+    An explicit "" means that the claim has no class, and is left unchanged.
+    """
 
     async def admit(review: Review) -> None:
         claim = review.creates("persistentvolumeclaims")
@@ -48,7 +52,7 @@ def default_ingress_class(classes: ListClasses) -> Plugin:
 
 
 def claim_resize(find: FindClass) -> Plugin:
-    """Allow a claim to grow only if its class allows expansion."""
+    """Return the plugin that lets a claim grow only if its StorageClass allows expansion."""
 
     async def admit(review: Review) -> None:
         key = (review.resource.group, review.resource.plural, review.subresource)

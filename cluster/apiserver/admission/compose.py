@@ -48,7 +48,7 @@ CLAIMS = "persistentvolumeclaims"
 
 @dataclass(frozen=True)
 class AdmissionDependencies:
-    """The parts of the server that plugins may use."""
+    """The API server components that admission plugins may use."""
 
     seams: Seams
     catalogue: Catalogue
@@ -76,7 +76,7 @@ class AdmissionDependencies:
         return await self.security.lookup.find("v1/namespaces", "", name)
 
     async def find_labels(self, namespace: str) -> Mapping[str, str]:
-        """Return a namespace's labels, or none if it does not exist."""
+        """Return a namespace's labels. The result is empty if the namespace does not exist."""
         cache = self.cache("v1/namespaces")
         entry = cache.get(keys.key(cache.resource, "", namespace))
         if entry is not None:
@@ -85,14 +85,14 @@ class AdmissionDependencies:
         return ((found or {}).get("metadata") or {}).get("labels") or {}
 
     def node_labels(self, name: str) -> Mapping[str, str]:
-        """Return a node's labels from the cache, or none if it is not there."""
+        """Return a node's labels from the cache. The result is empty if the node is not cached."""
         cache = self.cache("v1/nodes")
         entry = cache.get(keys.key(cache.resource, "", name))
         return {} if entry is None else entry.labels
 
     @property
     def versions(self) -> Versions:
-        """The converter that presents writes in other versions."""
+        """The converter that presents a write to webhooks and policies in another API version."""
         return Versions(self.catalogue, self.find_namespace)
 
     def served(self, resource: Resource) -> tuple[Kind | None, apply.Versions]:
@@ -101,7 +101,7 @@ class AdmissionDependencies:
         return self.find_form(resource), apply.BUILTIN if served is None else served.versions
 
     def find_kind(self, api_version: str, kind: str) -> Resource | None:
-        """Return the served resource of a kind, or None."""
+        """Return the served resource with this apiVersion and kind, or None."""
         found = (r for r in self.catalogue.resources if r.api_version == api_version)
         return next((r for r in found if r.kind == kind), None)
 
@@ -120,7 +120,11 @@ Named = tuple[str, Plugin]
 def chain(
     dependencies: AdmissionDependencies, usual: Mapping[str, Plugin], selection: Selection
 ) -> Chain:
-    """Build the chain. `usual` holds the simple plugins, and `selection` those enabled."""
+    """Build the admission chain.
+
+    `usual` contains the simple built-in plugins, and `selection` specifies which plugins are
+    enabled.
+    """
     limits = LimitRanger(lambda namespace: dependencies.list("v1/limitranges", namespace))
     on_nodes = PodsOnNodes(dependencies.finder("v1/nodes"), dependencies.node_labels)
     selectors = NodeSelectors(dependencies.find_namespace, selection.of("PodNodeSelector"))

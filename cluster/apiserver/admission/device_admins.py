@@ -1,7 +1,7 @@
-"""Allows admin access to devices only in namespaces that are labelled for it.
+"""Allows admin access to devices only in namespaces that have the admin access label.
 
-Such a claim gets devices that other claims hold, so the right to create claims is not enough. This
-is upstream's DRAAdminAccess, a rule of the resources that cannot be disabled.
+A claim with admin access can use devices that are allocated to other claims, so permission to
+create claims is not enough. This is upstream's DRAAdminAccess check, which cannot be disabled.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ PATHS = {
 
 
 def check(find_labels: FindLabels) -> Plugin:
-    """Return the validating plugin."""
+    """Return the plugin that rejects admin access to devices in unlabelled namespaces."""
 
     async def plugin(review: Review) -> None:
         path = PATHS.get(review.resource.plural)

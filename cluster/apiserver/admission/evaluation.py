@@ -53,7 +53,7 @@ def compiled(
     wanted: Sequence[Type] = (types.BOOL,),
     structs: Mapping[str, Type] | None = None,
 ) -> Expression:
-    """Compile an expression. `wanted` lists its allowed result types besides dyn."""
+    """Compile a CEL expression. `wanted` lists the allowed result types; dyn is always allowed."""
     try:
         program = Environment({**USUAL, **(more or {})}, structs or {}, ADMISSION).compile(source)
     except CompileError as error:
@@ -93,7 +93,7 @@ class _Unanswered(Exception):
 
 
 class _Attempt:
-    """Evaluates a program. `meter` then holds its cost."""
+    """One attempt to evaluate a CEL program. Afterwards, `meter` holds the cost."""
 
     def __init__(self, program: Program, variables: Mapping[str, Any], limit: float) -> None:
         self._program, self._variables, self._limit = program, variables, limit
@@ -105,7 +105,7 @@ class _Attempt:
 
 
 class Evaluation:
-    """The variables of one write, and the cached decisions of the authorizer."""
+    """The context for evaluating CEL on one write: its variables and cached authorizer results."""
 
     def __init__(
         self,
@@ -114,7 +114,7 @@ class Evaluation:
         shown: ConvertedWrite | None = None,
         **more: Any,
     ) -> None:
-        """`shown` is the write converted to another version."""
+        """Create the context. `shown` is the write converted to another API version, if needed."""
         self._review, self._authorizer = review, authorizer
         shown = shown or ConvertedWrite(review.resource, review.new, review.old)
         self._answers: dict[asking.Query, asking.Decision] = {}
@@ -141,7 +141,11 @@ class Evaluation:
                 self.variables[name] = _CachedVariable(expression.program, name, self.variables)
 
     async def value(self, expression: Expression, budget: Meter) -> Any:
-        """Evaluate an expression, again after each new authorizer check. Raises CelError."""
+        """Evaluate an expression. Raises CelError if it fails.
+
+        If the expression needs an authorization decision, the authorizer is called and the
+        evaluation restarts.
+        """
         if expression.program is None:
             raise CelError(expression.error)
         left = min(CALL_BUDGET, max(budget.left, 0))
@@ -187,7 +191,7 @@ class Evaluation:
 
 
 def request_of(review: Review, form: Any) -> Object:
-    """Build the AdmissionRequest in the version `form`, without its UID and objects."""
+    """Build the AdmissionRequest for the API version `form`, without its UID and objects."""
     own = review.resource
     sub = own.subresource(review.subresource) if review.subresource else None
     shown = {"group": form.group, "version": form.version, "kind": form.kind}
@@ -216,12 +220,18 @@ def request_of(review: Review, form: Any) -> Object:
 
 @dataclass(frozen=True)
 class Conditions:
-    """matchConditions. All must hold, and a false condition takes precedence over an error."""
+    """The `matchConditions` of a webhook or policy.
+
+    All conditions must be true. A false condition takes precedence over an evaluation error.
+    """
 
     named: Sequence[tuple[str, Expression]]
 
     async def hold(self, evaluation: Evaluation) -> bool:
-        """Evaluate the conditions. Raises CelError if one fails and none is false."""
+        """Return whether all conditions are true.
+
+        Raises CelError if one fails and none is false.
+        """
         budget, failures = Meter(CONDITIONS_BUDGET), []
         for _, expression in self.named:
             try:

@@ -34,10 +34,13 @@ KEYS: Mapping[str, Callable[[Review], Hashable]] = {
 
 
 class EventLimits:
-    """A validating plugin."""
+    """The EventRateLimit admission plugin, which rejects Events that exceed a rate limit."""
 
     def __init__(self, clock: Clock, config: Mapping[str, Any]) -> None:
-        """Raises ValueError for a configuration without limits or with unknown types."""
+        """Create the plugin.
+
+        Raises ValueError if there are no limits or a limit type is unknown.
+        """
         limits = config.get("limits") or ()
         if not limits:
             raise ValueError("EventRateLimit: the configuration has no limits")
@@ -53,7 +56,7 @@ class EventLimits:
 
 
 class _Limit:
-    """One entry of `limits`."""
+    """The rate limiter for one entry of `limits` in the plugin's configuration."""
 
     def __init__(self, clock: Clock, config: Mapping[str, Any]) -> None:
         self._type = str(config.get("type"))

@@ -20,14 +20,18 @@ PARTS = ("initContainers", "containers", "ephemeralContainers")
 
 
 class ImagePolicy:
-    """A validating plugin for imagepolicy.k8s.io/v1alpha1.
+    """The ImagePolicyWebhook admission plugin (imagepolicy.k8s.io/v1alpha1).
 
-    Its configuration is `imagePolicy`, with kubeConfigFile, allowTTL and denyTTL (how many seconds
-    decisions are cached), and defaultAllow (the decision without a response).
+    Its configuration section `imagePolicy` has these fields: `kubeConfigFile`; `allowTTL` and
+    `denyTTL`, the number of seconds for which decisions are cached; and `defaultAllow`, the
+    decision to use if the webhook does not respond.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises ValueError without a kubeConfigFile, or OSError if it cannot be read."""
+        """Create the plugin.
+
+        Raises ValueError if `kubeConfigFile` is not set, or OSError if the file cannot be read.
+        """
         found = config.get("imagePolicy") or {}
         if not found.get("kubeConfigFile"):
             raise ValueError("ImagePolicyWebhook: the configuration has no kubeConfigFile")
@@ -81,7 +85,7 @@ def _asking(review: Review) -> Object | None:
 
 
 def question(pod: Object, namespace: str) -> Object:
-    """Build an ImageReview."""
+    """Build the ImageReview for a pod's container images."""
     containers = [each for part in PARTS for each in pod["spec"].get(part) or ()]
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     return {

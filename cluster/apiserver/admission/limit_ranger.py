@@ -18,7 +18,7 @@ Problems = Iterator[str]
 
 
 class LimitRanger:
-    """Two plugins: `default` is mutating and `check` is validating."""
+    """The LimitRanger plugin. `default` is its mutating step and `check` its validating step."""
 
     def __init__(self, ranges: ListRanges) -> None:
         self._ranges = ranges

@@ -29,7 +29,10 @@ def exempt(resource: Resource) -> bool:
 
 @dataclass(frozen=True)
 class Matcher:
-    """A matcher. `rules` are RuleWithOperations or NamedRuleWithOperations."""
+    """Decides whether a webhook or policy applies to a write.
+
+    `rules` is a list of RuleWithOperations or NamedRuleWithOperations.
+    """
 
     rules: Sequence[Mapping[str, Any]]
     excluded: Sequence[Mapping[str, Any]]
@@ -38,9 +41,9 @@ class Matcher:
     equivalent: bool
 
     async def match(self, review: Review, versions: Versions) -> Resource | None:
-        """Return the resource version that matches the write, or None.
+        """Return the resource, in the API version that matches the write, or None.
 
-        Raises a 404 if the namespace's labels are needed and it does not exist.
+        Raises a 404 if a namespace selector must be evaluated and the namespace does not exist.
         """
         if any(_rule(rule, review, review.resource) for rule in self.excluded):
             return None
@@ -50,7 +53,7 @@ class Matcher:
         return found if await self._namespaces(review, versions.find_namespace) else None
 
     def _resource(self, review: Review, versions: Versions) -> Resource | None:
-        """Return the request's own version if it matches, or else the first equivalent one."""
+        """Return the request's resource if a rule matches it, or else a matching equivalent."""
         if any(_rule(rule, review, review.resource) for rule in self.rules):
             return review.resource
         others = versions.equivalents(review.resource) if self.equivalent else ()
@@ -85,7 +88,10 @@ class Matcher:
 
 
 def matcher(raw: Mapping[str, Any], rules: str = "rules", excluded: str = "") -> Matcher:
-    """Build a matcher from a webhook, or from MatchResources with these field names."""
+    """Build a matcher from a webhook or a MatchResources object.
+
+    `rules` and `excluded` name the fields that hold the rules and the exclusions.
+    """
     return Matcher(
         raw.get(rules) or (),
         raw.get(excluded) or (),

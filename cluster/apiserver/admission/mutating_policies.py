@@ -31,7 +31,7 @@ OBJECT, PATCH = "Object", "JSONPatch"
 
 
 class _AnyField(dict[str, Type]):
-    """Accepts any field without consulting the schema. Unknown fields are pruned later."""
+    """A CEL struct type that accepts any field. Unknown fields are pruned later."""
 
     def __bool__(self) -> bool:
         return True
@@ -41,7 +41,7 @@ class _AnyField(dict[str, Type]):
 
 
 class _Structs(dict[str, Type]):
-    """The types `Object{...}`, `Object.spec{...}` and so on, and `JSONPatch{...}`."""
+    """Provides the CEL struct types `Object`, `Object.spec` and so on, and `JSONPatch`."""
 
     def __bool__(self) -> bool:
         return True
@@ -91,7 +91,7 @@ def _mutation(raw: Mapping[str, Any], known: Mapping[str, Type]) -> tuple[str, E
 
 
 class MutatingPolicies:
-    """The mutating plugin."""
+    """The admission plugin that applies MutatingAdmissionPolicies."""
 
     def __init__(self, parts: Parts, served: Served) -> None:
         self._policies = PreparedObjects(parts.policies, partial(policies.LazyPolicy, policy))
@@ -176,7 +176,7 @@ class MutatingPolicies:
 
 
 def _applied(config: Object, obj: Object, versions: apply.Versions) -> Object:
-    """Merge like server-side apply, but without recording a field manager."""
+    """Merge an apply configuration into an object, without recording a field manager."""
     config |= {"apiVersion": obj["apiVersion"], "kind": obj["kind"]}
     metadata = config.setdefault("metadata", {})
     managed = obj["metadata"].get("managedFields")
@@ -204,7 +204,7 @@ def _plain(value: Any) -> Any:
 
 
 def wrong(new: Object) -> Iterator[tuple[str, Expression]]:
-    """Yield (path, expression) for every expression that must compile."""
+    """Yield (field path, compiled expression) for each expression in a mutating policy."""
     found = policy(new)
     for at, (_, expression) in enumerate(found.variables):
         yield f"spec.variables[{at}].expression", expression

@@ -1,7 +1,7 @@
-"""PodTolerationRestriction: the default and the allowed tolerations in a namespace.
+"""PodTolerationRestriction: adds default tolerations to pods and restricts the allowed ones.
 
-A namespace sets them in two annotations, as JSON lists. For other namespaces, the configuration's
-`default` and `whitelist` apply. This follows upstream's plugin.
+A namespace sets both lists as JSON in two annotations. Namespaces without the annotations use
+`default` and `whitelist` from the plugin's configuration. This follows upstream's plugin.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ MEMORY_PRESSURE = {
 
 
 class NamespaceTolerations:
-    """Two plugins: `add` is mutating and `check` is validating."""
+    """The PodTolerationRestriction plugin. `add` is its mutating step and `check` validates."""
 
     def __init__(self, find_namespace: FindNamespace, config: Mapping[str, Any]) -> None:
         self._find_namespace = find_namespace
@@ -57,7 +57,7 @@ class NamespaceTolerations:
                 raise status.forbidden(review.resource, review.name, text)
 
     async def _of(self, review: Review, annotation: str) -> Sequence[Object]:
-        """Return the namespace's list, even if it is empty, or else the configured one."""
+        """Return the tolerations in a namespace annotation, or else the configured list."""
         namespace = await self._find_namespace(review.namespace) or {}
         text = ((namespace.get("metadata") or {}).get("annotations") or {}).get(annotation)
         if text is None:
@@ -79,7 +79,7 @@ def _written(review: Review) -> Object | None:
 
 
 def merged(tolerations: Sequence[Object]) -> list[Object]:
-    """Remove the tolerations that another one in the list covers."""
+    """Remove each toleration that is covered by another toleration in the list."""
     kept: list[Object] = []
     for number, each in enumerate(tolerations):
         later = tolerations[number + 1 :]

@@ -15,17 +15,20 @@ Create = Callable[[Object], Awaitable[object]]
 
 
 class Namespaces:
-    """Two plugins: `provide` is mutating and `require` is validating.
+    """The NamespaceAutoProvision (`provide`) and NamespaceExists (`require`) plugins.
 
     The storage layer already prevents creating objects in a missing namespace. These plugins act
-    earlier: one creates the namespace, and the other also rejects updates.
+    earlier: `provide` creates the namespace, and `require` also rejects updates.
     """
 
     def __init__(self, find: FindNamespace, create: Create) -> None:
         self._find, self._create = find, create
 
     async def provide(self, review: Review) -> None:
-        """Create a missing namespace. A dry run creates nothing and so may fail."""
+        """Create the object's namespace if it is missing.
+
+        A dry run does not create the namespace, so the request may fail later.
+        """
         if review.operation != "create" or review.dry_run or await self._is_there(review):
             return
         try:

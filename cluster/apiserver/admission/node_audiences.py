@@ -1,7 +1,8 @@
-"""Restricts the token audiences that a node may request to those of the pod's volumes.
+"""Lets a node request only the token audiences that the pod's volumes use.
 
-This is upstream's ServiceAccountNodeAudienceRestriction. To allow more, grant the node the verb
-`request-serviceaccounts-token-audience` on the audience, by service account name.
+This is upstream's ServiceAccountNodeAudienceRestriction. To allow another audience, grant the node
+the verb `request-serviceaccounts-token-audience` with the audience as the resource and the service
+account as the resource name.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class NodeAudiences:
         self._lookup, self._authorizer = lookup, authorizer
 
     async def check(self, review: Review, pod: Object) -> None:
-        """Check a request for a token that is bound to the pod. Raises a 403."""
+        """Raise a 403 if a node requests a token for this pod with a forbidden audience."""
         audiences = ((review.new or {}).get("spec") or {}).get("audiences") or []
         if len(audiences) > 1:
             text = "node may only request 0 or 1 audiences"

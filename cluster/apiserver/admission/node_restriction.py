@@ -37,7 +37,7 @@ ALLOWED_LABELS = frozenset(
 
 
 class NodeRestriction:
-    """The plugin. It ignores users that are not nodes."""
+    """The NodeRestriction admission plugin. It ignores users that are not nodes."""
 
     def __init__(self, lookup: Lookup, authorizer: Authorizer) -> None:
         self._lookup, self._audiences = lookup, NodeAudiences(lookup, authorizer)
@@ -231,7 +231,7 @@ async def _node(review: Review, node: str) -> None:
 
 
 def _may_label(key: str, *, creating: bool) -> bool:
-    """Whether a node may set a label. Most in the Kubernetes domains are reserved."""
+    """Return whether a node may set this label. Most labels in Kubernetes domains are reserved."""
     prefix = key.partition("/")[0] if "/" in key else ""
     if prefix == OWN_PREFIX.rstrip("/") or prefix.endswith("." + OWN_PREFIX.rstrip("/")):
         return False

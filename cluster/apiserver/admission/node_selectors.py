@@ -19,10 +19,10 @@ DEFAULT = "clusterDefaultNodeSelector"
 
 
 class NodeSelectors:
-    """Two plugins: `set` is mutating and `check` is validating."""
+    """The PodNodeSelector plugin. `set` is its mutating step and `check` its validating step."""
 
     def __init__(self, find_namespace: FindNamespace, config: Mapping[str, Any]) -> None:
-        """Raises ValueError for an invalid selector."""
+        """Create the plugin. Raises ValueError if a configured selector is invalid."""
         self._find_namespace = find_namespace
         found = config.get("podNodeSelectorPluginConfig") or {}
         self._selectors = {name: parse(text) for name, text in found.items()}
@@ -61,7 +61,7 @@ class NodeSelectors:
 
 
 def parse(text: str) -> dict[str, str]:
-    """Parse "a=b, c=d". Raises ValueError."""
+    """Parse a node selector such as "a=b, c=d" into a dict. Raises ValueError if it is invalid."""
     found = {}
     for part in filter(None, (each.strip() for each in str(text).split(","))):
         key, equals, value = part.partition("=")

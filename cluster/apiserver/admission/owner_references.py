@@ -1,7 +1,8 @@
-"""OwnerReferencesPermissionEnforcement: owner references can delete, so they need permission.
+"""OwnerReferencesPermissionEnforcement: requires permission to change owner references.
 
-Changing an object's owners requires permission to delete the object. Setting blockOwnerDeletion
-requires permission to update the owner's finalizers.
+An owner reference can cause garbage collection, so changing an object's owners requires permission
+to delete the object. Setting blockOwnerDeletion requires permission to update the owner's
+finalizers.
 """
 
 from __future__ import annotations

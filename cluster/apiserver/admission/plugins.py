@@ -27,7 +27,7 @@ PROTECTION_FINALIZERS = {
 
 
 async def no_restriction(review: Review) -> None:
-    """Do nothing. This replaces a plugin that a chain omits."""
+    """Admit every request. This is the placeholder for a plugin that is not in use."""
 
 
 def default_plugins(
@@ -37,7 +37,7 @@ def default_plugins(
     suffix: Callable[[], str],
     node_restriction: Plugin = no_restriction,
 ) -> Mapping[str, Plugin]:
-    """Return the plugins that need little from the server, by name and in order."""
+    """Return the simple built-in admission plugins by name, in the order in which they run."""
     return {
         "NamespaceLifecycle": About(namespace_lifecycle, "namespaces"),
         "ServiceAccount": About(service_accounts.plugin(find_account, suffix), "pods"),
@@ -90,7 +90,10 @@ def _tolerates(toleration: dict[str, Any], key: str) -> bool:
 
 
 async def taint_not_ready(review: Review) -> None:
-    """Keep pods off a new node, until the node lifecycle controller sees that it is ready."""
+    """Add the not-ready taint to a new node.
+
+    The taint keeps pods off the node until the node lifecycle controller sees that it is ready.
+    """
     node = review.creates("nodes")
     if node is None:
         return
@@ -114,7 +117,10 @@ async def record_requester(review: Review) -> None:
 
 
 async def protect_storage(review: Review) -> None:
-    """Add the finalizer that a protection controller removes once the object is unused."""
+    """Add a protection finalizer to a new storage object.
+
+    A controller removes the finalizer once the object is no longer in use.
+    """
     resource = review.resource
     finalizer = PROTECTION_FINALIZERS.get((resource.group, resource.plural))
     new = review.creates(resource.plural, resource.group) if finalizer else None

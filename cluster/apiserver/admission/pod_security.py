@@ -1,8 +1,8 @@
 """PodSecurity: applies the Pod Security Standards according to namespace labels.
 
-Pods can be rejected, audited or warned about; workloads only audited or warned about. The config is
-a PodSecurityConfiguration with `defaults` by mode, and `exemptions` with `usernames`, `namespaces`
-and `runtimeClasses`.
+A violation in a pod can cause a rejection, an audit annotation or a warning. Workloads such as
+Deployments are never rejected. The config is a PodSecurityConfiguration with `defaults` for each
+mode, and `exemptions` with `usernames`, `namespaces` and `runtimeClasses`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MAX_TOLD = 10
 
 
 class PodSecurity:
-    """The plugin. `pods` lists the pods of a namespace."""
+    """The PodSecurity admission plugin. The `pods` callback lists the pods of a namespace."""
 
     def __init__(self, find_labels: FindLabels, pods: ListPods, config: Mapping[str, Any]) -> None:
         self._find_labels, self._pods = find_labels, pods
@@ -139,7 +139,7 @@ class PodSecurity:
 
 
 def _reasons(found: str) -> str:
-    """Remove the details in parentheses."""
+    """Strip the parenthesized details from a list of policy violations."""
     shown, depth = [], 0
     for char in found:
         depth += (char == "(") - (char == ")")
@@ -149,7 +149,7 @@ def _reasons(found: str) -> str:
 
 
 def _significant(review: Review) -> bool:
-    """Whether an update changes any field that the checks read."""
+    """Return whether an update changes any field that the Pod Security checks read."""
     if review.old is None or review.new is None or review.subresource == "ephemeralcontainers":
         return True
     new, old = review.new, review.old

@@ -1,4 +1,7 @@
-"""Three of upstream's plugins that depend on a pod's node: topology, features and resizing."""
+"""Admission plugins that depend on a pod's node.
+
+These are upstream's PodTopologyLabels, NodeDeclaredFeatureValidator and PodResizeValidator.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ TOPOLOGY = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 
 
 class PodsOnNodes:
-    """`find_node` returns a node by name or None. `labels_of` returns its cached labels."""
+    """The admission plugins that look up a pod's node.
+
+    `find_node` returns a node by name, or None. `labels_of` returns a node's cached labels.
+    """
 
     def __init__(self, find_node: FindNode, labels_of: Callable[[str], Mapping[str, str]]) -> None:
         self._find_node, self._labels_of = find_node, labels_of

@@ -48,7 +48,7 @@ class Validation:
 
 @dataclass(frozen=True)
 class Parts:
-    """The dependencies of both policy plugins."""
+    """The dependencies of the mutating and validating admission policy plugins."""
 
     policies: ResourceCache
     bindings: ResourceCache
@@ -59,7 +59,10 @@ class Parts:
 
 @dataclass(frozen=True)
 class AnyPolicy:
-    """The fields of both kinds of policies. Each of `variables` may use the earlier ones."""
+    """The fields that mutating and validating admission policies have in common.
+
+    Each entry of `variables` may refer to the earlier entries.
+    """
 
     name: str
     raw: Mapping[str, Any]
@@ -90,7 +93,10 @@ class Binding:
 
 
 class LazyPolicy(Generic[P]):
-    """A policy that is compiled for the first write that matches it. Other writes do not wait."""
+    """A policy that is compiled when a write first matches it.
+
+    Writes that do not match the policy never wait for the compilation.
+    """
 
     def __init__(self, compile_: Callable[[Object], P], obj: Object) -> None:
         spec = obj.get("spec") or {}
@@ -122,7 +128,10 @@ def policy(obj: Object) -> Policy:
 def variables_of(
     spec: Mapping[str, Any], structs: Mapping[str, Type] | None = None
 ) -> tuple[list[tuple[str, Expression]], dict[str, Type]]:
-    """Return the named variables, and the types of all that later expressions can use."""
+    """Compile a policy's variables.
+
+    Returns the named expressions, and the types of all variables that later expressions can use.
+    """
     known, found = dict(IN_POLICIES), []
     for each in spec.get("variables") or ():
         expression = compiled(each["expression"], known, (), structs)
@@ -172,7 +181,10 @@ class Parameters:
     async def find(
         self, kind: Mapping[str, Any] | None, ref: Mapping[str, Any] | None, review: Review
     ) -> Sequence[Object | None]:
-        """Return one parameter per evaluation, or [None] without any. Raises Misconfigured."""
+        """Return a binding's parameter objects. Raises Misconfigured if the binding is invalid.
+
+        The policy is evaluated once per object. The result is [None] if it takes no parameters.
+        """
         if not kind or ref is None:
             return [None]
         served = self._served(kind)

@@ -16,7 +16,7 @@ PREEMPT = "PreemptLowerPriority"
 
 
 def plugin(find: FindClass) -> Plugin:
-    """Return the plugin, which handles both pods and PriorityClasses."""
+    """Return the Priority admission plugin, which handles both pods and PriorityClasses."""
 
     async def admit(review: Review) -> None:
         if review.new is None or review.subresource:
@@ -32,7 +32,7 @@ def plugin(find: FindClass) -> Plugin:
 
 
 def _keep(spec: Object, old: Object) -> None:
-    """Restore the resolved fields that an update omits."""
+    """Copy `priority` and `preemptionPolicy` from the old pod spec if the update omits them."""
     for name in ("priority", "preemptionPolicy"):
         if name in old:
             spec.setdefault(name, old[name])

@@ -1,4 +1,4 @@
-"""Reads registered webhooks and policies from a watch cache, preparing each version once."""
+"""Reads webhook configurations and policies from a watch cache, and parses each revision once."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ T = TypeVar("T")
 
 
 class PreparedObjects(Generic[T]):
-    """The objects of a cache, each converted by `prepare` and sorted by name.
+    """The objects of a watch cache, each converted by `prepare` and sorted by name.
 
-    All API servers watch the same store, so they agree as soon as their caches do.
+    All API servers watch the same store, so they see the same objects once their caches have caught
+    up.
     """
 
     def __init__(self, cache: ResourceCache, prepare: Callable[[Object], T]) -> None:

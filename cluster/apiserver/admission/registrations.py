@@ -15,7 +15,7 @@ from cluster.storage import offload
 
 
 async def check(review: Review) -> None:
-    """Reject a registration with a 422 if one of its expressions does not compile."""
+    """Reject a webhook configuration or policy with a 422 if an expression does not compile."""
     if review.resource.group != matching.GROUP or review.new is None or review.subresource:
         return
     wrong = _wrong(review.resource.plural, review.new, review.old or {})

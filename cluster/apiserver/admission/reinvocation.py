@@ -1,4 +1,4 @@
-"""Tracks which mutating webhooks and policies must be reinvoked after another's change."""
+"""Tracks which mutating webhooks and policies must run again after the object changes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from cluster.machinery.codec import json_codec
 
 @dataclass
 class ReinvocationState:
-    """For one write and plugin: who may be reinvoked, who must be, and the last output."""
+    """The reinvocation state of one admission plugin for one write.
+
+    It records the webhooks or policies that allow reinvocation, those that need it, and the object
+    as the plugin last left it.
+    """
 
     before: dict[Hashable, None] = field(default_factory=dict)
     again: set[Hashable] = field(default_factory=set)
@@ -21,7 +25,7 @@ class ReinvocationState:
         return review.rounds.second and who not in self.again
 
     def note(self, review: Review, who: Hashable, *, changed: bool, if_needed: bool) -> None:
-        """Record the result of invoking `who`."""
+        """Record whether the webhook or policy `who` changed the object and allows reinvocation."""
         if changed:
             self.again.update(self.before)
             review.rounds.again = True
@@ -34,7 +38,11 @@ class ReinvocationState:
 
 
 def begin(review: Review, plugin: str) -> ReinvocationState:
-    """Start a plugin's round. If others have changed the object since, reinvoke all."""
+    """Return a plugin's reinvocation state at the start of a round.
+
+    If another plugin has changed the object since the last round, all eligible webhooks or policies
+    are marked for reinvocation.
+    """
     invoked: ReinvocationState = review.rounds.kept.setdefault(plugin, ReinvocationState())
     if review.rounds.second and _text(review) != invoked.output:
         invoked.again.update(invoked.before)

@@ -77,9 +77,10 @@ class Selection:
 
 
 def read(enable: Sequence[str] = (), disable: Sequence[str] = (), path: str = "") -> Selection:
-    """Read upstream's flags. `path` names an AdmissionConfiguration.
+    """Select the admission plugins from the lists of enabled and disabled names.
 
-    Raises ValueError for unknown names and invalid configurations, or OSError.
+    `path` names an AdmissionConfiguration file. Raises ValueError for an unknown plugin or an
+    invalid configuration, and OSError if a file cannot be read.
     """
     known = {*DEFAULT_ON, *OPTIONAL}
     for flag, names in (("enable", enable), ("disable", disable)):

@@ -24,7 +24,7 @@ ROOT_CA = "kube-root-ca.crt"
 
 
 def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
-    """Return the plugin. `suffix` generates a unique suffix for the volume's name."""
+    """Return the ServiceAccount plugin. `suffix` generates a suffix for the token volume's name."""
 
     async def admit(review: Review) -> None:
         pod = review.new
@@ -52,7 +52,10 @@ def plugin(find: FindServiceAccount, suffix: Callable[[], str]) -> Plugin:
 
 
 def _automounts(spec: Object, account: Object) -> bool:
-    """Whether to mount the token: the pod's setting, else the account's, else true."""
+    """Return whether to mount the service account token.
+
+    The pod's setting takes precedence over the service account's. The default is true.
+    """
     for said in (spec, account):
         if said.get("automountServiceAccountToken") is not None:
             return bool(said["automountServiceAccountToken"])

@@ -28,7 +28,10 @@ MAX_MESSAGE_CHARS = 5 * 1024
 
 @dataclass(frozen=True)
 class Failure:
-    """A failed validation. `index` is its position in the policy, or None for the policy."""
+    """A failed validation.
+
+    `index` is the validation's position in the policy, or None if the policy as a whole failed.
+    """
 
     policy: Policy
     binding: Binding
@@ -48,7 +51,7 @@ class Failure:
 
 
 class ValidatingPolicies:
-    """The validating plugin."""
+    """The admission plugin that enforces ValidatingAdmissionPolicies."""
 
     def __init__(self, parts: Parts) -> None:
         self._policies = PreparedObjects(

@@ -19,7 +19,7 @@ CONVERTED = ("", "status")
 
 @dataclass(frozen=True)
 class ConvertedWrite:
-    """A write converted to the resource version `form`."""
+    """A write whose objects have been converted to the API version of the resource `form`."""
 
     form: Resource
     new: Object | None
@@ -27,7 +27,10 @@ class ConvertedWrite:
 
 
 class Versions:
-    """Converts built-in and custom resources. Selectors use `find_namespace`."""
+    """Converts built-in and custom resources between API versions for admission.
+
+    It also looks up namespaces with `find_namespace`, for namespace selectors.
+    """
 
     def __init__(self, catalogue: Catalogue, find_namespace: FindNamespace) -> None:
         self._catalogue, self.find_namespace = catalogue, find_namespace
@@ -64,7 +67,10 @@ class Versions:
         return await self.find_namespace(review.namespace)
 
     async def shown(self, review: Review, form: Resource) -> ConvertedWrite:
-        """Convert a write. Raises a 500 if a conversion webhook fails."""
+        """Convert a write's objects to another API version.
+
+        Raises a 500 if the conversion fails.
+        """
         if form == review.resource or review.subresource not in CONVERTED:
             return ConvertedWrite(form, review.new, review.old)
         new, old = [await self.converted(obj, form) for obj in (review.new, review.old)]

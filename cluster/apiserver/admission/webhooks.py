@@ -41,7 +41,7 @@ VALIDATING = "validating.webhook.admission.k8s.io"
 
 @dataclass(frozen=True)
 class Hook:
-    """One webhook. `index` is its position in its configuration."""
+    """One admission webhook. `index` is its position in the webhook configuration."""
 
     configuration: str
     index: int
@@ -75,7 +75,7 @@ def hooks(configuration: Object) -> Sequence[Hook]:
 
 @dataclass(frozen=True)
 class Parts:
-    """The dependencies of both plugins."""
+    """The dependencies of the mutating and validating webhook plugins."""
 
     seams: Seams
     client: WebhookClient
@@ -91,7 +91,7 @@ class Caller:
         self._parts = parts
 
     async def wanted(self, hook: Hook, review: Review) -> ConvertedWrite | None:
-        """Return the write in the version to send, or None if the webhook does not match."""
+        """Return the write in the webhook's API version, or None if the webhook does not match."""
         versions = self._parts.versions
         form = await hook.matcher.match(review, versions)
         if form is None:
@@ -109,7 +109,7 @@ class Caller:
         return shown if held else None
 
     async def wait(self, review: Review, answers: Awaitable[T]) -> T:
-        """Await webhook responses, and record the time as spent in webhooks."""
+        """Await webhook responses, and add the elapsed time to the request's waiting time."""
         clock = self._parts.seams.clock
         began_s = clock.now()
         try:
@@ -242,7 +242,10 @@ class MutatingWebhooks:
         return changed
 
     async def _conformed(self, review: Review, patched: Object) -> Object:
-        """Convert a patched object back, then prune and default it. Raises BadRequest."""
+        """Convert a patched object back to the request's version, prune it and apply defaults.
+
+        Raises BadRequest if the object is invalid.
+        """
         if review.subresource in CONVERTED and patched.get("apiVersion"):
             patched = await self._parts.versions.converted(patched, review.resource) or patched
             form = self._parts.find_form(review.resource)

@@ -37,7 +37,10 @@ class Aggregation:
         lookup: Lookup,
         feed: Feed,
     ) -> None:
-        """`identity` holds the front proxy's certificate files (`cert`, `key`), or is empty."""
+        """Create the aggregation layer.
+
+        `identity` holds the paths of the front proxy's `cert` and `key`, or is empty.
+        """
         served = catalogue.served[KEY]
         slices = catalogue.served[SLICES].registry.cache
         self._registered = ApiServiceIndex(served.registry.cache)
@@ -78,7 +81,7 @@ class Aggregation:
         return self._registered.owner(f"/{root}") if root in self.schemas.index() else None
 
     def forwards(self, path: str) -> bool:
-        """Whether another server serves a resource's path."""
+        """Return whether an aggregated API server handles this path."""
         return self._registered.owner(path) is not None
 
     def metrics(self) -> list[str]:
@@ -94,7 +97,7 @@ class Aggregation:
     async def forward(
         self, request: Request, service: ApiService, user: User, *, long: bool
     ) -> Response | None:
-        """See `Proxy.forward`."""
+        """Forward a request to the server behind an APIService. See `Proxy.forward`."""
         return await self._proxy.forward(request, service, user, long=long)
 
     # -- discovery -----------------------------------------------------------------------------
@@ -104,7 +107,10 @@ class Aggregation:
         return self._registered.generation, self._keeper.generation
 
     def remote_versions(self) -> Sequence[RemoteVersion]:
-        """Return what other servers serve, marked stale if a server has stopped responding."""
+        """Return the group versions of aggregated servers.
+
+        Unresponsive servers are marked stale.
+        """
         found = [self._keeper.found(service) for service in self._registered.remote]
         return [RemoteVersion(f.service.group, f.service.version, f.entry, f.fresh) for f in found]
 

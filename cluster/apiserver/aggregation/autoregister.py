@@ -29,12 +29,15 @@ OWN_GROUP = "apiregistration.k8s.io"
 
 
 class Autoregister:
-    """Runs in every API server. All compute the same objects and tolerate conflicts."""
+    """Creates and deletes the APIServices of locally served group versions.
+
+    It runs in every API server. All servers compute the same objects and tolerate write conflicts.
+    """
 
     def __init__(
         self, seams: Seams, catalogue: Catalogue, served: ServedResource, feed: Feed
     ) -> None:
-        """`served` is the APIService resource."""
+        """Create the controller. `served` is the APIService resource."""
         self._seams, self._catalogue, self._feed = seams, catalogue, feed
         self._registry = served.registry
         self._changed = asyncio.Event()

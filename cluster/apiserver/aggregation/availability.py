@@ -1,6 +1,7 @@
 """Checks the availability and the discovery document of every remote APIService.
 
-As upstream, each API server checks for itself, because it can serve only what it can reach.
+As upstream, each API server runs its own checks, because it can proxy only to servers that it can
+reach.
 """
 
 from __future__ import annotations
@@ -53,12 +54,15 @@ class RemoteDiscovery:
 
 
 class AvailabilityChecker:
-    """Runs one task per remote APIService. `generation` changes with what they serve."""
+    """Checks each remote APIService periodically, in its own task.
+
+    `generation` changes whenever the discovered resources change.
+    """
 
     def __init__(
         self, seams: Seams, served: ServedResource, registered: ApiServiceIndex, peers: Peers
     ) -> None:
-        """`served` is the APIService resource."""
+        """Create the checker. `served` is the APIService resource."""
         self._seams, self._registry = seams, served.registry
         self._registered, self._peers = registered, peers
         self._changed = asyncio.Event()
@@ -146,7 +150,7 @@ class AvailabilityChecker:
                     await wake.wait()
 
     async def _check(self, service: ApiService) -> bool:
-        """Check a server, record and write the result, and return whether it is available."""
+        """Probe an APIService, update its condition, and return whether it is available."""
         entry, condition = await self._ask(service)
         if entry is not None:
             self._note(RemoteDiscovery(service, entry, True))
@@ -163,7 +167,10 @@ class AvailabilityChecker:
             self.generation += 1
 
     async def _ask(self, service: ApiService) -> tuple[Object | None, Object]:
-        """Return its discovery entry and condition. Retries may reach other endpoints."""
+        """Fetch an APIService's discovery entry, and return it with the Available condition.
+
+        Each retry may reach a different endpoint.
+        """
         last = Unresolved("FailedDiscoveryCheck", "not asked")
         for _ in range(ATTEMPTS):
             try:
@@ -196,7 +203,7 @@ class AvailabilityChecker:
         return _entry(service, body)
 
     async def _write(self, service: ApiService, condition: Object) -> None:
-        """Write the condition if it differs. Another server may have written it already."""
+        """Update an APIService's condition, unless another API server has already done so."""
         now_s = self._seams.clock.wall()
 
         async def change(newest: Object) -> Object:
@@ -226,7 +233,10 @@ def _condition(state: str, reason: str, message: str) -> Object:
 
 
 def _entry(service: ApiService, body: bytes) -> Object:
-    """Parse a discovery document. A server is available even if the document is invalid."""
+    """Parse an aggregated server's discovery document.
+
+    An invalid document is logged, but the server still counts as available.
+    """
     try:
         document: Any = json_codec.decode(body)
         return converted.version(document, service.group, service.version)

@@ -23,7 +23,7 @@ ATTEMPTS = 3
 
 
 class Exchange:
-    """A response that is read incrementally. Always close it."""
+    """A response whose body is read incrementally. The caller must close it."""
 
     def __init__(
         self, status: int, headers: Mapping[str, str], connection: Connection, pool: Pool
@@ -52,9 +52,9 @@ class Link:
     """The connection pools for the addresses of one APIService's server."""
 
     def __init__(self, seams: Seams, service: ApiService, identity: Mapping[str, str]) -> None:
-        """`identity` holds the client's `cert` and `key` files, if any.
+        """Create a link. Raises BackendError if the APIService's CA bundle is invalid.
 
-        Raises BackendError if the CA bundle is invalid.
+        `identity` holds the paths of the client's `cert` and `key`, if any.
         """
         self._seams, self._service = seams, service
         self._tls = _context(service, identity)
@@ -63,9 +63,10 @@ class Link:
     async def exchange(
         self, address: Address, message: bytes, *, long: bool = False, repeatable: bool = False
     ) -> Exchange:
-        """Send a request and wait for the response headers. Raises BackendError.
+        """Send a request and wait for the response headers. Raises BackendError on failure.
 
-        With `long`, the response may stream for hours. With `repeatable`, a retry is safe.
+        Set `long` for a long-running request, such as a watch. Set `repeatable` if the request is
+        safe to retry.
         """
         pool = self._pool(address, long)
         attempt = 0
@@ -105,7 +106,7 @@ class Link:
         return found
 
     def keep(self, addresses: set[Address]) -> None:
-        """Close the pools of all other addresses."""
+        """Close the connection pools of all addresses that are not in `addresses`."""
         for address, long in list(self._pools):
             if address not in addresses:
                 self._pools.pop((address, long)).close()

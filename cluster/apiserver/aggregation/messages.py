@@ -1,4 +1,4 @@
-"""Builds the requests that are forwarded to another API server, with the user's identity. Pure."""
+"""Builds the requests that are forwarded to an aggregated API server, with the user's identity."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
 
 
 def own_request(path: str, host: str) -> bytes:
-    """Build one of this server's own GET requests."""
+    """Build a GET request that the aggregator sends under its own identity."""
     headers = [("Accept", "application/json"), *identity(AGGREGATOR)]
     return encode_request("GET", path, host, headers)
 

@@ -1,4 +1,4 @@
-"""Keeps a link to the server of each APIService for as long as the APIService is unchanged."""
+"""Manages the connections to each APIService's server, and replaces them when it changes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ MAX_RESPONSE_BYTES = 32 << 20
 
 
 class Peers:
-    """The links. `identity` holds the front proxy's `cert` and `key` files."""
+    """The connections to all aggregated API servers.
+
+    `identity` holds the paths of the front proxy's `cert` and `key`.
+    """
 
     def __init__(self, seams: Seams, services: Services, identity: Mapping[str, str]) -> None:
         self._seams, self.services, self._identity = seams, services, identity
@@ -44,7 +47,10 @@ class Peers:
     async def ask(
         self, service: ApiService, message: bytes, timeout_s: float, address: Address | None = None
     ) -> tuple[int, Mapping[str, str], bytes]:
-        """Return status, headers and body. Raises Unresolved, BackendError or TimeoutError."""
+        """Send a request to an aggregated server and return the status, headers and body.
+
+        Raises Unresolved, BackendError or TimeoutError.
+        """
         async with timeout(self._seams.clock, timeout_s):
             exchange = await self.exchange(service, message, repeatable=True, address=address)
             try:
@@ -70,7 +76,7 @@ class Peers:
             known[1].keep(set(self.services.addresses(_reference(service))))
 
     def forget(self, name: str) -> None:
-        """Close the link of a deleted APIService."""
+        """Close the connections of a deleted APIService."""
         known = self._links.pop(name, None)
         if known is not None:
             known[1].close()

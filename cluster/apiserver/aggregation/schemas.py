@@ -29,7 +29,7 @@ V2, V3 = "/openapi/v2", "/openapi/v3"
 
 @dataclass
 class _Server:
-    """One server's last documents. `v2` is its trimmed v2 document as JSON."""
+    """The cached OpenAPI documents of one aggregated server. `v2` is trimmed and JSON-encoded."""
 
     asked_s: dict[str, float] = field(default_factory=dict)
     index: dict[str, str] = field(default_factory=dict)
@@ -38,7 +38,10 @@ class _Server:
 
 
 class RemoteSchemas:
-    """The documents by backing Service. `generation` changes when any of them does."""
+    """The OpenAPI documents of aggregated servers, indexed by their backing Service.
+
+    `generation` changes whenever a document changes.
+    """
 
     def __init__(self, seams: Seams, registered: ApiServiceIndex, peers: Peers) -> None:
         self._seams, self._registered, self._peers = seams, registered, peers
@@ -46,7 +49,10 @@ class RemoteSchemas:
         self.generation = 0
 
     async def refresh(self, path: str) -> None:
-        """Fetch outdated documents. A server that does not respond keeps its last one."""
+        """Refetch outdated OpenAPI documents.
+
+        If a server does not respond, keep its old document.
+        """
         form = V2 if path.startswith(V2) else V3
         behind: dict[object, list[ApiService]] = {}
         for service in self._registered.remote:

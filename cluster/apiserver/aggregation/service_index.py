@@ -12,7 +12,7 @@ from cluster.storage.entry import Entry
 
 
 class ApiServiceIndex:
-    """Tracks the cache. `generation` changes whenever an APIService does."""
+    """An index of the APIServices in the watch cache. `generation` changes with every update."""
 
     def __init__(self, cache: ResourceCache) -> None:
         self._by_key: dict[str, ApiService] = {}
@@ -33,7 +33,7 @@ class ApiServiceIndex:
 
     @property
     def remote(self) -> tuple[ApiService, ...]:
-        """The APIServices that other servers serve."""
+        """The APIServices that are backed by an aggregated server."""
         self._catch_up()
         return tuple(self._roots.values())
 

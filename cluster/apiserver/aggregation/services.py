@@ -26,13 +26,13 @@ class Unresolved(Exception):
 
 
 class Services:
-    """Resolves Services from the watch caches."""
+    """Resolves Services to endpoint addresses, using the watch caches."""
 
     def __init__(self, lookup: Lookup, slices: ResourceCache, randomness: Random) -> None:
         self._lookup, self._slices, self._randomness = lookup, slices, randomness
 
     def version(self, reference: ServiceReference) -> object:
-        """Return a value that changes whenever the inputs of `addresses` do."""
+        """Return a value that changes whenever the Service or its EndpointSlices change."""
         service = self._lookup.cached(SERVICES, reference.namespace, reference.name)
         known = None if service is None else service["metadata"].get("resourceVersion")
         return known, tuple(entry.revision for entry in self._entries(reference))
@@ -42,7 +42,10 @@ class Services:
         return self._randomness.choice(self.addresses(reference))
 
     def addresses(self, reference: ServiceReference) -> Sequence[Address]:
-        """Return at least one endpoint. Raises Unresolved with upstream's message."""
+        """Return the addresses of a Service's ready endpoints.
+
+        Raises Unresolved if there are none.
+        """
         name, namespace = reference.name, reference.namespace
         service = self._lookup.cached(SERVICES, namespace, name)
         if service is None:

@@ -23,10 +23,11 @@ BLOCKING, STRICT = "blocking", "blocking-strict"
 
 
 class BlockingWebhook:
-    """Config: kubeconfig (a file), mode, initial_backoff_s.
+    """An audit webhook backend that blocks each request until its events are delivered.
 
-    As upstream, a request waits until its events are delivered or the retries are exhausted.
-    `blocking-strict` fails a request with a 500 if its RequestReceived event cannot be delivered.
+    As upstream, the request also continues once the retries are exhausted. In the `blocking-strict`
+    mode, it fails with a 500 if its RequestReceived event cannot be delivered. The config keys are
+    `kubeconfig` (a path), `mode` and `initial_backoff_s`.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
@@ -57,7 +58,7 @@ class BlockingWebhook:
 
 
 class Backend(Protocol):
-    """A backend. `put` never blocks, but may return a future that the request must await."""
+    """An audit backend. `put` never blocks, but may return a future that the caller must await."""
 
     def start(self) -> None: ...
 

@@ -18,10 +18,11 @@ SIZE_BYTES, BACKUPS = 100 << 20, 10
 
 
 class AuditLog:
-    """Config: log (a path), max_size_bytes, max_backups. Call `start`, and `stop` at the end.
+    """An audit backend that writes events to a file, between `start` and `stop`.
 
     Events are buffered while a batch is written. When the buffer is full, new events are dropped
-    and counted, so that the log never blocks the server.
+    and counted, so that the log never blocks the server. The config keys are `log` (a path),
+    `max_size_bytes` and `max_backups`.
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
@@ -79,7 +80,10 @@ class AuditLog:
             log.error("failed to write %d audit events: %s", len(events), error)
 
     def _rotate(self, more_bytes: int) -> None:
-        """Rotate the file if it would grow too large. PATH.1 is the newest backup."""
+        """Rotate the log file if the next write would exceed its size limit.
+
+        The newest backup has the suffix `.1`.
+        """
         try:
             size = os.path.getsize(self._path)
         except FileNotFoundError:

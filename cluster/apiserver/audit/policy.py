@@ -1,4 +1,4 @@
-"""Audit policies. The first rule that matches a request sets its audit level. Pure."""
+"""Audit policies. The first rule that matches a request sets its audit level."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Verdict:
 
 
 class Policy:
-    """A parsed Policy object. Raises ValueError if it is invalid."""
+    """A parsed audit Policy. The constructor raises ValueError if the policy is invalid."""
 
     def __init__(self, document: Object) -> None:
         config_files.check_kind(document, "Policy", [API_VERSION])

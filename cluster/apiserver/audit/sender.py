@@ -17,10 +17,13 @@ ATTEMPTS, INITIAL_BACKOFF_S, FACTOR = 5, 10.0, 1.5
 
 
 class Sender:
-    """Config: kubeconfig (a file), initial_backoff_s. `dropped` counts undelivered events."""
+    """Sends audit events to a webhook. `dropped` counts the events that were not delivered.
+
+    The config keys are `kubeconfig` (a path) and `initial_backoff_s`.
+    """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises OSError if the kubeconfig cannot be read."""
+        """Create a sender. Raises OSError if the kubeconfig cannot be read."""
         self._seams = seams
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"])
         self._backoff_s = float(config.get("initial_backoff_s") or INITIAL_BACKOFF_S)

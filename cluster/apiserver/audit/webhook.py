@@ -17,14 +17,15 @@ QPS, BURST = 10.0, 15
 
 
 class AuditWebhook:
-    """Sends events in batches. Events are dropped and counted on overflow or final failure.
+    """An audit backend that sends events to a webhook in batches.
 
-    Config: kubeconfig (a file), buffer_size, batch_max_size, batch_max_wait_s, throttle_qps,
-    throttle_burst, initial_backoff_s.
+    Events are dropped and counted if the buffer overflows or all retries fail. The config keys are
+    `kubeconfig` (a path), `buffer_size`, `batch_max_size`, `batch_max_wait_s`, `throttle_qps`,
+    `throttle_burst` and `initial_backoff_s`.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises OSError if the kubeconfig cannot be read."""
+        """Create the backend. Raises OSError if the kubeconfig cannot be read."""
         self._seams = seams
         self._sender = Sender(seams, config)
         self._buffered = int(config.get("buffer_size") or BUFFERED)
@@ -78,7 +79,7 @@ class AuditWebhook:
                     raise
 
     async def _until_due(self) -> None:
-        """Wait for a full batch or the maximum wait."""
+        """Wait until a batch is full or the maximum waiting time has elapsed."""
         self._full.clear()
         if len(self._waiting) >= self._size:
             return

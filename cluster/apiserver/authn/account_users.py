@@ -1,4 +1,4 @@
-"""The user names and groups of service accounts. Pure."""
+"""The user names and groups of service accounts."""
 
 from __future__ import annotations
 

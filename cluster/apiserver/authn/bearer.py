@@ -15,13 +15,19 @@ SCHEME = "bearer"
 
 
 class TokenChain:
-    """Tries each authenticator in turn, since a token invalid for one may be another's."""
+    """Tries each token authenticator in turn until one accepts the token.
+
+    A token that is invalid for one authenticator may be valid for another.
+    """
 
     def __init__(self, authenticators: Sequence[TokenAuthenticator]) -> None:
         self._authenticators = tuple(authenticators)
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
-        """Identify a token, or return None if it is unknown. Raises InvalidToken."""
+        """Return a token's identity, or None if no authenticator recognizes the token.
+
+        Raises InvalidToken if the token is recognized but invalid.
+        """
         problems: list[str] = []
         for authenticator in self._authenticators:
             try:
@@ -37,7 +43,10 @@ class TokenChain:
 
 
 class BearerAuthenticator:
-    """Rejects an invalid token instead of treating the request as anonymous."""
+    """Authenticates requests by bearer token.
+
+    A request with an invalid token is rejected instead of being treated as anonymous.
+    """
 
     def __init__(self, tokens: TokenChain, audiences: tuple[str, ...]) -> None:
         self._tokens, self._audiences = tokens, audiences

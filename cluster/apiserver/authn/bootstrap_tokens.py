@@ -1,4 +1,4 @@
-"""Bootstrap tokens for joining nodes, from the Secrets bootstrap-token-ID in kube-system."""
+"""Bootstrap tokens for joining nodes, stored in `bootstrap-token-ID` Secrets in kube-system."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ DEFAULT_GROUP = "system:bootstrappers"
 
 
 class BootstrapTokens:
-    """Each Secret has token-id, token-secret and usage-bootstrap-authentication: "true"."""
+    """Authenticates bootstrap tokens against their Secrets.
+
+    A Secret must contain `token-id`, `token-secret` and `usage-bootstrap-authentication: "true"`.
+    """
 
     def __init__(self, lookup: Lookup, clock: Clock) -> None:
         self._lookup, self._clock = lookup, clock

@@ -10,9 +10,9 @@ from cluster.machinery import status
 
 
 class AuthenticatorChain:
-    """The first authenticator that identifies the client wins.
+    """Tries each authenticator in order, and uses the first that identifies the client.
 
-    If none does, the response is a 401 unless `nobody` allows anonymous access to the path.
+    If none does, the response is a 401, unless the path allows anonymous access (see `nobody`).
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Maps the claims of a verified token to a user, as a JWTAuthenticator specifies. Pure.
+"""Maps the claims of a verified token to a user, according to a JWTAuthenticator configuration.
 
 Claims are used directly, with a prefix, or through CEL expressions over `claims`. Validation rules
 on `claims` and on the resulting `user` can reject a token.
@@ -30,7 +30,7 @@ class ClaimMappings:
     """The claim mappings of one issuer."""
 
     def __init__(self, config: Object) -> None:
-        """`config` is an entry of `jwt`. Raises ValueError if it is invalid."""
+        """Parse one entry of the configuration's `jwt` list. Raises ValueError if it is invalid."""
         mappings = config.get("claimMappings") or {}
         self._username = _Source("username", mappings.get("username") or {})
         self._groups = _Source("groups", mappings.get("groups") or {})
@@ -114,7 +114,10 @@ class ClaimMappings:
 
 
 class _Source:
-    """A claim with a prefix, or an expression. It is false if neither is set."""
+    """The source of a user attribute: a claim with a prefix, or a CEL expression.
+
+    An instance is falsy if neither is configured.
+    """
 
     def __init__(self, what: str, config: Object) -> None:
         self.claim, self.prefix = str(config.get("claim") or ""), str(config.get("prefix") or "")

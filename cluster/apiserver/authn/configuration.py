@@ -43,7 +43,7 @@ FIELDS = {"jwt": [_JWT], "anonymous": {"enabled": bool, "conditions": [strings("
 
 @dataclass(frozen=True)
 class Anonymous:
-    """Anonymous access. If `paths` is not empty, only those paths allow it."""
+    """The settings for anonymous access. A non-empty `paths` restricts it to those paths."""
 
     enabled: bool = True
     paths: frozenset[str] = frozenset()
@@ -59,9 +59,9 @@ class Authentication:
 
 
 def parse(text: bytes, path: str, seams: Seams, own: str) -> Authentication:
-    """Parse a file. `own` is the service account issuer.
+    """Parse an AuthenticationConfiguration file. `own` is the service account issuer's URL.
 
-    Raises ValueError, LookupError or TypeError.
+    Raises ValueError, LookupError or TypeError if the file is invalid.
     """
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     issuers = [JwtIssuer(seams, entry) for entry in document.get("jwt") or ()]
@@ -82,11 +82,12 @@ def _anonymous(config: Object) -> Anonymous:
 
 
 def of_flags(config: Object) -> Object:
-    """Convert the `oidc` settings to an entry of `jwt`.
+    """Convert the legacy `oidc` settings to a `jwt` entry of an AuthenticationConfiguration.
 
-    They are issuer_url, client_id, username_claim (sub), username_prefix (issuer_url#, unless the
-    claim is email; "-" for none), groups_claim, groups_prefix, required_claims, ca_file and
-    signing_algs (RS256).
+    The settings are issuer_url, client_id, username_claim, username_prefix, groups_claim,
+    groups_prefix, required_claims, ca_file and signing_algs. username_claim defaults to "sub", and
+    signing_algs to RS256. username_prefix defaults to the issuer URL followed by "#", unless the
+    claim is "email". The prefix "-" means no prefix.
     """
     url, claim = str(config["issuer_url"]), str(config.get("username_claim") or "sub")
     prefix = config.get("username_prefix", "" if claim == "email" else f"{url}#")
@@ -115,7 +116,10 @@ class AuthenticationState:
     """The current issuers and anonymous settings, which are replaced when the file changes."""
 
     def __init__(self, seams: Seams, settings: ApiServerSettings, own: str) -> None:
-        """Read `oidc` and `anonymous`, or `authentication_config`. For `own`, see `parse`."""
+        """Load the `authentication_config` file, or else the `oidc` and `anonymous` settings.
+
+        `own` is the service account issuer's URL.
+        """
         self._seams, self.path, self._own = seams, settings.authentication_config, own
         if self.path and settings.oidc:
             raise ValueError("authentication_config and oidc are mutually exclusive")
@@ -130,7 +134,7 @@ class AuthenticationState:
                 raise ValueError("anonymous is set here and in the authentication_config")
 
     async def use(self, text: bytes) -> None:
-        """Apply the file's new contents."""
+        """Apply the new contents of the configuration file."""
         self._take(parse(text, self.path, self._seams, self._own))
 
     def _take(self, found: Authentication) -> None:

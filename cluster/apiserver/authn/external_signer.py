@@ -38,7 +38,7 @@ class SignerError(Exception):
 
 
 class ExternalSigner:
-    """The plugin's client. `endpoint` is the path of its socket."""
+    """A gRPC client for an external JWT signer. `endpoint` is the path of its Unix socket."""
 
     def __init__(self, endpoint: str, seams: Seams) -> None:
         self._endpoint, self._clock = endpoint, seams.clock
@@ -59,7 +59,7 @@ class ExternalSigner:
                     await self._learn()
                     wait_s = self.fresh_s
                 except SignerError as error:
-                    log.error("the signer of tokens at %s: %s", self._endpoint, error)
+                    log.error("the token signer at %s failed: %s", self._endpoint, error)
                     wait_s = RETRY_S
                 await self._clock.sleep(wait_s)
         finally:
@@ -75,7 +75,7 @@ class ExternalSigner:
             token = f"{answer.header}.{payload}.{answer.signature}"
             await self._check(token)
         except SignerError as error:
-            log.error("the signer of tokens at %s: %s", self._endpoint, error)
+            log.error("the token signer at %s failed: %s", self._endpoint, error)
             raise status.internal_error(f"failed to generate token: {error}") from error
         return token
 

@@ -27,7 +27,10 @@ REMEMBERED = 4096
 
 
 class ImpersonatedUser(NamedTuple):
-    """The impersonated user. `constraint` is the authorizing verb unless it is `impersonate`."""
+    """The user that a request impersonates.
+
+    For constrained impersonation, `constraint` is the verb that authorized it.
+    """
 
     user: User
     constraint: str
@@ -51,7 +54,10 @@ class Impersonation:
         self._attempts: Counter[tuple[str, str]] = Counter()
 
     async def of(self, request: Request, asked: Attributes) -> ImpersonatedUser:
-        """Return the user to act as. Raises a 403, or a 400 for incomplete headers."""
+        """Return the user that a request impersonates.
+
+        Raises a 403 if the impersonation is not allowed, or a 400 if its headers are incomplete.
+        """
         user = _asked(request)
         refused: ApiError | None = None
         for mode in self._modes(asked.user, user):

@@ -1,7 +1,7 @@
-"""The impersonation modes, and the permissions that each requires. Pure.
+"""The impersonation modes, and the permissions that each mode requires.
 
-The first four are constrained. They need one permission for the identity, `impersonate:MODE`, and
-one for the action, `impersonate-on:MODE:VERB`. The last, `impersonate`, allows everything.
+The four constrained modes need one permission for the identity, `impersonate:MODE`, and one for the
+action, `impersonate-on:MODE:VERB`. The unconstrained `impersonate` permission allows any action.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MANY = 4
 
 
 class Mode(NamedTuple):
-    """A mode. `suits(wanted, user)` says whether it applies."""
+    """An impersonation mode. `suits(wanted, user)` returns whether the mode applies."""
 
     name: str
     suits: Callable[[User, User], bool]
@@ -42,7 +42,7 @@ class Mode(NamedTuple):
 
 
 class RequiredPermissions(NamedTuple):
-    """The required permissions: all of `each`, or `whole` alone."""
+    """A permission requirement, satisfied by all permissions in `each` or by `whole` alone."""
 
     each: tuple[Attributes, ...]
     whole: Attributes | None = None
@@ -76,7 +76,10 @@ MODES = (
 
 
 def needed(mode: Mode, asked: Attributes, wanted: User) -> Iterator[RequiredPermissions]:
-    """Yield the permissions needed to make `asked` as `wanted`. Raises ApiError if forbidden."""
+    """Yield the permissions needed to make the request `asked` as the user `wanted`.
+
+    Raises ApiError if the impersonation is never allowed.
+    """
     user = asked.user
     if mode.name == "associated-node":
         keys = tuple(sorted(key for key, _ in user.extra))
@@ -127,7 +130,7 @@ def _extra(mode: Mode, may: Attributes, wanted: User) -> RequiredPermissions:
 
 
 def _why_no_extra(wanted: User) -> str:
-    """Return what is invalid about the user's extra keys and values, or ""."""
+    """Return an error message if the impersonated user's extra fields are invalid, or else ""."""
     for key, values in wanted.extra:
         errors = ErrorList()
         domains.prefixed_path(key, "key", errors)
@@ -156,7 +159,7 @@ def completed(mode: Mode, wanted: User) -> User:
 
 
 def _node(name: str) -> str:
-    """Return the node name in a node's user name, or ""."""
+    """Extract the node name from a `system:node:NAME` user name. Returns "" for other users."""
     node = name.removeprefix(NODE)
     return "" if node == name or formats.subdomain(node) else node
 

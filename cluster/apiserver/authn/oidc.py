@@ -25,14 +25,14 @@ LEEWAY_S = 10.0
 
 
 class JwtIssuer:
-    """One entry of `jwt` in an AuthenticationConfiguration.
+    """Verifies the tokens of one issuer in the `jwt` list of an AuthenticationConfiguration.
 
-    `signingAlgorithms` is an internal field for the older settings. Issuers from the file accept
-    any algorithm that their keys support.
+    `signingAlgorithms` is an internal field that supports the legacy `oidc` settings. Issuers from
+    the configuration file accept any algorithm that their keys support.
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
-        """Raises KeyError or ValueError for an invalid config."""
+        """Create the verifier. Raises KeyError or ValueError if the config is invalid."""
         issuer = config["issuer"]
         self._seams, self.url = seams, str(issuer["url"])
         self._discovery = str(issuer.get("discoveryURL") or self.url.rstrip("/") + DISCOVERY)
@@ -57,7 +57,7 @@ class JwtIssuer:
         self._lock = asyncio.Lock()
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
-        """Verify a token, or return None for another issuer's. Raises InvalidToken."""
+        """Verify a token. Returns None if it has another issuer; raises InvalidToken if invalid."""
         try:
             if jwt.claims_unverified(token).get("iss") != self.url:
                 return None

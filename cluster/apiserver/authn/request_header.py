@@ -12,11 +12,11 @@ from cluster.http.messages import Request
 
 
 class FrontProxyAuthenticator:
-    """Trusts the headers of clients with a certificate from the front proxy CA.
+    """Trusts the identity headers of clients that have a certificate from the front proxy CA.
 
-    Config: ca (a file), allowed_names (empty allows all), username_headers, uid_headers,
-    group_headers, extra_header_prefixes. The headers are removed from every request, so that forged
-    ones never reach a backend.
+    The headers are removed from every request, so that forged headers never reach a backend. The
+    config keys are `ca` (a path), `allowed_names` (empty allows all), `username_headers`,
+    `uid_headers`, `group_headers` and `extra_header_prefixes`.
     """
 
     def __init__(self, config: Mapping[str, Any]) -> None:
@@ -63,5 +63,5 @@ def _lower(names: Sequence[str]) -> tuple[str, ...]:
 
 
 def _first(headers: Mapping[str, Sequence[str]], names: Sequence[str]) -> str:
-    """Return the first value of the first of these headers that is not empty."""
+    """Return the first non-empty value among the named headers, or ""."""
     return next((headers[name][0] for name in names if name in headers and headers[name][0]), "")

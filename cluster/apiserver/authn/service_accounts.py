@@ -53,10 +53,10 @@ class IssuedToken(NamedTuple):
 
 
 class Issuer:
-    """Issues tokens.
+    """Issues service account tokens.
 
-    Config: issuer (a URL), audiences (the API server's own; the issuer by default), and
-    extend_expiration (false; see `life_s`).
+    The config keys are `issuer` (a URL), `audiences` (the API server's audiences, by default the
+    issuer) and `extend_expiration` (false by default; see `life_s`).
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any], signer: Signer) -> None:
@@ -78,7 +78,8 @@ class Issuer:
     def life_s(self, seconds: int, audiences: Sequence[str], binding: Binding | None) -> int:
         """Return the actual lifetime of a token that is requested for `seconds`.
 
-        With extension, a pod's token lasts a year, for programs that read it only once.
+        If `extend_expiration` is set, a pod's token lasts a year, to support programs that never
+        reload it.
         """
         is_of_pod = binding is not None and binding.kind == "Pod" and seconds == INJECTED_S
         if not (self._extends and is_of_pod and {*audiences} <= {*self.audiences}):
@@ -137,7 +138,11 @@ class BoundObject:
 
 
 class Holder(NamedTuple):
-    """A token's user. `stale_s` is when an extended token should have been renewed."""
+    """The user that a token identifies.
+
+    For a token with an extended lifetime, `stale_s` is the time by which it should have been
+    renewed.
+    """
 
     user: User
     bound: tuple[BoundObject, ...]
@@ -154,14 +159,14 @@ class ServiceAccountTokens:
         seams: Seams,
         used: Callable[[Claims], None] = lambda _: None,
     ) -> None:
-        """`used` is called with the Secret of each legacy token that is used."""
+        """Create the verifier. The `used` callback receives a legacy token's Secret on each use."""
         self._used = used
         self._issuer, self._lookup, self._clock = issuer, lookup, seams.clock
         self._verified: dict[str, Claims] = {}
         self._holders: dict[str, Holder] = {}
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None:
-        """Verify a token, or return None for another issuer's. Raises InvalidToken."""
+        """Verify a token. Returns None if it has another issuer; raises InvalidToken if invalid."""
         claims = self._verified.get(token) or await self._claims(token)
         if claims is None:
             return None
@@ -228,7 +233,7 @@ class ServiceAccountTokens:
     async def _legacy(
         self, token: str, claims: Claims, audiences: tuple[str, ...]
     ) -> TokenIdentity:
-        """Verify a token from a Secret, which is valid while the Secret and the account exist."""
+        """Verify a legacy token, which is valid as long as its Secret and service account exist."""
         start = f"{LEGACY_ISSUER}/"
         namespace, secret_name, name, uid = (
             str(claims.get(start + part, ""))
@@ -251,7 +256,7 @@ class ServiceAccountTokens:
 
 
 def _holder(claims: Claims) -> Holder:
-    """Build the holder from a token's claims. Raises InvalidToken."""
+    """Build a token's user from its claims. Raises InvalidToken if they are malformed."""
     private = claims.get(PRIVATE)
     if not isinstance(private, dict) or not isinstance(private.get("serviceaccount"), dict):
         raise InvalidToken("the token has no claims of a service account")

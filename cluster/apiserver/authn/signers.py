@@ -11,7 +11,10 @@ from cluster.machinery.jwt import VerifyingKey
 
 
 class Signer(Protocol):
-    """A signer. `keys` are all trusted keys, and `published` those in OIDC discovery."""
+    """Signs service account tokens.
+
+    `keys` contains all trusted keys, and `published` contains the keys listed in OIDC discovery.
+    """
 
     @property
     def keys(self) -> Sequence[VerifyingKey]: ...
@@ -34,7 +37,7 @@ class Signer(Protocol):
         ...
 
     async def look_for(self, key_id: str) -> None:
-        """Refresh the keys because a token names an unknown one."""
+        """Refresh the trusted keys after a token has referred to an unknown key ID."""
         ...
 
     def metrics(self) -> Sequence[str]:
@@ -42,12 +45,12 @@ class Signer(Protocol):
         ...
 
     async def run(self) -> None:
-        """Keep the keys current until cancelled. Returns at once if they never change."""
+        """Keep the keys up to date until cancelled. Returns immediately if they never change."""
         ...
 
 
 class OwnKeys:
-    """A signer with a local PEM key, and files with further trusted keys."""
+    """A signer that uses a local PEM key, and can trust additional keys from other files."""
 
     longest_s, fresh_s = math.inf, 3600.0
 

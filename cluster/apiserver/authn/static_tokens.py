@@ -12,10 +12,10 @@ from cluster.machinery import config_files
 
 
 class StaticTokens:
-    """The tokens of a file. As upstream, it is read once at startup."""
+    """Authenticates tokens from a CSV file. As upstream, the file is read once at startup."""
 
     def __init__(self, path: str) -> None:
-        """Raises ValueError for a malformed line."""
+        """Load the token file. Raises ValueError if a line is malformed."""
         self._users: dict[bytes, User] = {}
         lines = io.StringIO(config_files.text(Path(path).read_bytes(), path), newline="")
         for number, row in enumerate(csv.reader(lines, skipinitialspace=True), 1):

@@ -1,6 +1,6 @@
-"""The authenticated user, as the rest of the server sees it. Pure.
+"""The authenticated user, and the interfaces of authenticators.
 
-These types are tuples because they are created, compared and hashed for every request.
+The user types are tuples because they are created, compared and hashed for every request.
 """
 
 from __future__ import annotations
@@ -60,19 +60,22 @@ class InvalidToken(Exception):
 
 
 class Authenticator(Protocol):
-    """Identifies a request by one kind of credentials, or returns None if it has none."""
+    """Authenticates requests by one kind of credential, and returns None if a request lacks it."""
 
     async def identify(self, request: Request) -> User | None: ...
 
 
 class TokenIdentity(NamedTuple):
-    """A token's user, and those of the requested audiences that the token is valid for."""
+    """A token's user, and the requested audiences for which the token is valid."""
 
     user: User
     audiences: tuple[str, ...] = ()
 
 
 class TokenAuthenticator(Protocol):
-    """Identifies a token, or returns None for another kind. Raises InvalidToken."""
+    """Authenticates one kind of bearer token.
+
+    `check` returns None for a token of another kind, and raises InvalidToken for an invalid token.
+    """
 
     async def check(self, token: str, audiences: tuple[str, ...]) -> TokenIdentity | None: ...

@@ -17,7 +17,11 @@ REMEMBERED = 4096
 
 
 class WebhookTokens:
-    """Config: kubeconfig (a file), ttl_s (how long a success is cached, 120 by default)."""
+    """Authenticates bearer tokens by sending TokenReviews to a webhook.
+
+    The config keys are `kubeconfig` (a path) and `ttl_s` (how long a success is cached, 120 seconds
+    by default).
+    """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any]) -> None:
         self._webhook = KubeconfigWebhook(seams, config["kubeconfig"])

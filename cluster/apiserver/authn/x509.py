@@ -1,4 +1,4 @@
-"""Client certificates: the common name is the user, and organizations are groups. Pure."""
+"""Client certificate authentication. The common name is the user, and organizations are groups."""
 
 from __future__ import annotations
 
@@ -25,9 +25,11 @@ Name = tuple[tuple[tuple[str, str], ...], ...]
 
 
 class CertificateAuthenticator:
-    """Authenticates by certificate. `not_from` is the subject of a CA to ignore.
+    """Authenticates clients by their TLS certificate.
 
-    TLS verified the certificate when the connection was opened, but it may have expired since.
+    Certificates issued by the CA with the subject `not_from` are ignored. The expiry time is
+    checked on every request, because TLS verifies the certificate only when the connection is
+    opened.
     """
 
     def __init__(self, wall: Callable[[], float], not_from: Name | None = None) -> None:
@@ -36,7 +38,11 @@ class CertificateAuthenticator:
         self._left = Histogram(LEFT_S)
 
     async def identify(self, request: Request) -> User | None:
-        """Identify a client, parsing once per connection. Raises a 401 after the expiry."""
+        """Return the user of the client certificate.
+
+        Raises a 401 if the certificate has expired. The certificate is parsed only once per
+        connection.
+        """
         certificate = request.peer_certificate
         if not certificate:
             return None

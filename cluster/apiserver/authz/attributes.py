@@ -1,4 +1,4 @@
-"""The inputs and results of authorizers. Pure; they are tuples because each request makes one."""
+"""The inputs and results of authorizers. They are tuples, which are cheap to create per request."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ SELECTING = frozenset({"list", "watch", "deletecollection"})
 
 
 class Attributes(NamedTuple):
-    """A request for a `resource` (by its plural name) or for a non-resource `path`.
+    """The attributes of a request to authorize.
 
-    Names are "" where none is given. `fields` and `labels` hold the request's selectors.
+    A request is either for a `resource`, given by its plural name, or for a non-resource `path`.
+    Attributes that do not apply are "". `fields` and `labels` hold the request's selectors.
     """
 
     user: User
@@ -43,7 +44,7 @@ class Attributes(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """An authorizer's decision. A denial quotes `reason` to the user."""
+    """An authorizer's decision. If the request is denied, the error message includes `reason`."""
 
     outcome: Literal["allow", "deny", "no opinion"]
     reason: str = ""
@@ -61,7 +62,10 @@ class Authorizer(Protocol):
 
 
 def of_request(user: User, request: Request, target: Target | None) -> Attributes:
-    """Build a request's attributes. A list that selects one name is authorized by that name."""
+    """Build the authorization attributes of a request.
+
+    A list that selects a single `metadata.name` is authorized as a request for that name.
+    """
     method = request.method
     if target is None:
         return Attributes(user, "get" if method == "HEAD" else method.lower(), request.path)

@@ -38,7 +38,7 @@ PLURALS = {
 
 
 def policy() -> list[Object]:
-    """Return all default objects, roles first."""
+    """Return the default roles, followed by the default bindings."""
     text = importlib.resources.files(__package__).joinpath("bootstrap_roles.yaml").read_text()
     table = yaml.load(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
     return [*_roles(table), *_bindings(table)]
@@ -122,7 +122,7 @@ def _object(kind: str, name: str, namespace: str = "", **parts: Any) -> Object:
 
 
 async def ensure(served: Mapping[str, ServedResource]) -> None:
-    """Reconcile all default objects. Several servers may do this concurrently."""
+    """Reconcile the default roles and bindings. Several servers may do this concurrently."""
     limit = asyncio.Semaphore(AT_ONCE)
 
     async def one(wanted: Object) -> None:
@@ -154,7 +154,7 @@ async def _ensure(served: ServedResource, wanted: Object) -> None:
 
 
 def reconciled(old: Object, wanted: Object) -> Object | None:
-    """Return the updated object, or None if `old` needs no change."""
+    """Merge a default role or binding into the stored object. Returns None if nothing changes."""
     annotations = old["metadata"].get("annotations") or {}
     if annotations.get(AUTOUPDATE) == "false":
         return None

@@ -53,13 +53,16 @@ CONSTANT_MODES = {
 
 
 class AuthorizerChain:
-    """Denies a request that no authorizer has an opinion on, with all their reasons."""
+    """Runs authorizers in order until one allows or denies the request.
+
+    If no authorizer has an opinion, the request is denied with all their reasons.
+    """
 
     def __init__(self, authorizers: Sequence[Authorizer]) -> None:
         self._authorizers = tuple(authorizers)
 
     def replace(self, authorizers: Sequence[Authorizer]) -> None:
-        """Replace the authorizers."""
+        """Replace the chain's authorizers, for example after a configuration reload."""
         self._authorizers = tuple(authorizers)
 
     async def decide(self, asked: Attributes) -> Decision:

@@ -53,12 +53,12 @@ _REQUEST = types.object_type(
 
 
 class MatchConditions:
-    """An authorizer that filters the requests for another."""
+    """Wraps an authorizer so that it sees only requests that satisfy its match conditions."""
 
     def __init__(
         self, conditions: Sequence[Mapping[str, Any]], behind: Authorizer, failing: Decision
     ) -> None:
-        """Raises ValueError for expressions that do not compile."""
+        """Compile the conditions. Raises ValueError if an expression does not compile."""
         if len(conditions) > MAX_CONDITIONS:
             raise ValueError(f"there may be {MAX_CONDITIONS} matchConditions, not more")
         self._programs = [_compiled(str(each.get("expression") or "")) for each in conditions]
@@ -76,7 +76,10 @@ class MatchConditions:
 
 
 def _shown(asked: Attributes) -> dict[str, Any]:
-    """Build the `request` variable. Missing strings are "", as in Go; missing parts are absent."""
+    """Build the CEL variable `request`.
+
+    Unset strings are "", as in Go, and unset nested objects are omitted.
+    """
     spec: dict[str, Any] = review(asked)["spec"]
     spec = {"user": "", "groups": [], "extra": {}, "uid": "", **spec}
     if "resourceAttributes" in spec:

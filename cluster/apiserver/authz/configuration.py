@@ -45,7 +45,7 @@ _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m(?!s))?(?:([\d.]+)s)?(?:([\d.]+)ms)
 
 
 class Always:
-    """AlwaysAllow and AlwaysDeny."""
+    """The AlwaysAllow or AlwaysDeny authorizer."""
 
     def __init__(self, decision: Decision) -> None:
         self._decision = decision
@@ -69,7 +69,7 @@ class ConfiguredAuthorizers:
 
 
 def parse(text: bytes, path: str, seams: Seams, own: Own) -> ConfiguredAuthorizers:
-    """Parse a file. Raises ValueError, LookupError, TypeError or OSError."""
+    """Parse an AuthorizationConfiguration. Raises ValueError, LookupError, TypeError or OSError."""
     document = config_files.of_kind(text, path, KIND, VERSIONS, FIELDS, closed=True)
     entries = document.get("authorizers") or ()
     with config_files.locating(text, path):
@@ -144,7 +144,7 @@ def seconds(text: str) -> float:
     """Parse a Go duration such as "1m30s". Raises ValueError."""
     match = _DURATION.fullmatch(text)
     if not text or match is None:
-        raise ValueError(f"{text!r} is no duration")
+        raise ValueError(f"{text!r} is not a valid duration")
     hours, minutes, rest, milli = (float(part or 0) for part in match.groups())
     return hours * 3600 + minutes * 60 + rest + milli / 1000
 

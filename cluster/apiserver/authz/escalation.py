@@ -26,7 +26,7 @@ CLUSTER_WIDE: Mapping[str, Any] = {"verbs": ["*"], "apiGroups": ["*"], "resource
 
 
 class EscalationCheck:
-    """The admission plugin for the four RBAC kinds."""
+    """The admission plugin that prevents privilege escalation through RBAC roles and bindings."""
 
     def __init__(self, rbac: RbacAuthorizer, authorizer: Authorizer, lookup: Lookup) -> None:
         self._rbac, self._authorizer, self._lookup = rbac, authorizer, lookup

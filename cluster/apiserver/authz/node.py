@@ -28,16 +28,17 @@ Catch = Callable[[], Awaitable[None]]
 
 
 def node_of(user: User) -> str:
-    """Return the name of the node that a user is, or ""."""
+    """Return the node name if the user is a kubelet, or "" otherwise."""
     if not user.name.startswith(PREFIX) or GROUP not in user.groups:
         return ""
     return user.name.removeprefix(PREFIX)
 
 
 class NodeAuthorizer:
-    """The authorizer. Before a denial it awaits `fresh`, until the caches are current.
+    """The Node authorizer, which restricts each kubelet to the objects related to its node.
 
-    A kubelet may have learned of its pod from another API server.
+    Before it denies a request, it awaits `fresh` so that its caches are up to date. The kubelet may
+    have learned of a pod from another API server.
     """
 
     def __init__(self, graph: NodeGraph, lookup: Lookup, fresh: Catch) -> None:
@@ -65,7 +66,7 @@ class NodeAuthorizer:
         return any(rule.permits(*what) for rule in self._rules)
 
     async def _problem(self, node: str, asked: Attributes) -> str:
-        """Return why a request is denied although system:node allows it, or ""."""
+        """Return the reason to deny a request that the system:node role allows, or ""."""
         kind = f"{asked.group}/{asked.resource}"
         if kind in ("/secrets", "/configmaps"):
             return await self._readable(node, asked, READ)

@@ -1,4 +1,4 @@
-"""Tracks the objects that each node's pods refer to, which are all that the node may read."""
+"""Tracks the objects that each node's pods refer to. A node may read only those objects."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ENDED = ("Succeeded", "Failed")
 
 
 class NodeGraph:
-    """Tracks the pod cache. Call `catch_up` before each use."""
+    """An index of the objects that each node's pods refer to. Call `catch_up` before each use."""
 
     def __init__(self, pods: ResourceCache) -> None:
         self._pods: dict[str, tuple[str, frozenset[Reference]]] = {}
@@ -31,7 +31,7 @@ class NodeGraph:
         return reference in self._nodes.get(node, ())
 
     def references(self, node: str, plural: str) -> list[Reference]:
-        """Return the node's pods' references to one resource."""
+        """Return the objects of one resource that the node's pods refer to."""
         return [each for each in self._nodes.get(node, ()) if each[0] == plural]
 
     def _put(self, entry: Entry) -> None:

@@ -3,8 +3,8 @@
 Bindings are indexed by subject, so other users' bindings add no cost. Results for (user, namespace,
 verb, resource) are cached until a role or binding changes.
 
-A large role or binding grants nothing until a worker thread has parsed it. Roles only add
-permissions, so a request waits for that only if the others do not allow it.
+A large role or binding takes effect only after a worker thread has parsed it. Because roles only
+add permissions, a request waits for the parsing only if no other role allows it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ ANY_NAME: frozenset[str] = frozenset()
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The relevant fields of a binding. `namespace` is "" for a cluster-wide one."""
+    """The parts of a role binding that RBAC needs. `namespace` is "" for a ClusterRoleBinding."""
 
     key: str
     namespace: str
@@ -55,10 +55,10 @@ class _Unparsed:
 
 
 class RoleIndex:
-    """Roles by key and grants by subject. Call the cheap `catch_up` before each use."""
+    """An index of roles by key and of bindings by subject. Call `catch_up` before each use."""
 
     def __init__(self, caches: Mapping[str, ResourceCache]) -> None:
-        """`caches` holds the cache of each of KINDS, by plural name."""
+        """Create the index. `caches` maps the plural name of each RBAC resource to its cache."""
         self._caches = caches
         self._rules: dict[str, tuple[Rule, ...]] = {}
         self._grants: dict[str, Grant] = {}
@@ -111,11 +111,11 @@ class RoleIndex:
             self._by_subject.setdefault(subject, {})[key] = parsed
 
     def unparsed(self, namespace: str) -> list[str]:
-        """Return the keys of the large objects that may grant more in this namespace."""
+        """Return the keys of the large unparsed roles and bindings that affect a namespace."""
         return [key for key, each in self._unparsed.items() if each.namespace in ("", namespace)]
 
     async def parse(self, key: str) -> None:
-        """Add a large object, unless it changes meanwhile."""
+        """Parse a large role or binding and add it to the index, unless it has changed."""
         if (waiting := self._unparsed.get(key)) is not None:
             parsed = await waiting.parsed.get()
             if self._unparsed.get(key) is waiting:
@@ -163,7 +163,7 @@ class RoleIndex:
                     yield grant
 
     def rules_of(self, grant: Grant) -> tuple[Rule, ...]:
-        """Return the rules of a grant's role, or none if the role does not exist."""
+        """Return the rules of a binding's role. The result is empty if the role does not exist."""
         return self._rules.get(grant.role_key, ())
 
 
@@ -176,7 +176,7 @@ def _subject(subject: Mapping[str, Any], namespace: str) -> Subject | None:
 
 
 class RbacAuthorizer:
-    """Allows what the user's roles permit. It never denies."""
+    """Allows the requests that the user's roles permit, and has no opinion on other requests."""
 
     def __init__(self, index: RoleIndex) -> None:
         self._index = index
@@ -196,7 +196,10 @@ class RbacAuthorizer:
             self._remembered.clear()
 
     async def _parse_large(self, namespace: str) -> bool:
-        """Return whether there was anything to parse."""
+        """Parse the pending large roles and bindings of a namespace.
+
+        Returns whether there were any.
+        """
         unparsed = self._index.unparsed(namespace)
         for key in unparsed:
             await self._index.parse(key)
@@ -252,5 +255,5 @@ def _who(grant: Grant, user: User) -> str:
 
 
 def index(caches: Sequence[ResourceCache]) -> RoleIndex:
-    """Build the index from the caches of the four kinds, in any order."""
+    """Build the index from the caches of the four RBAC resources, given in any order."""
     return RoleIndex({cache.resource.plural: cache for cache in caches})

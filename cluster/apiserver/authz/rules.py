@@ -1,4 +1,4 @@
-"""Evaluates RBAC rules, and checks whether rules cover others. Pure."""
+"""Evaluates RBAC rules, and checks whether one set of rules covers another."""
 
 from __future__ import annotations
 
@@ -69,7 +69,10 @@ def parse_all(role: Object) -> tuple[Rule, ...]:
 
 
 def uncovered(asked: Sequence[Object], held: Sequence[Rule]) -> list[dict[str, Any]]:
-    """Return the first parts of `asked` that `held` does not permit: one verb and resource each."""
+    """Return the permissions in `asked` that the rules in `held` do not grant.
+
+    Each result has a single verb and resource. The number of results is limited.
+    """
     missing = (part for rule in asked for part in _parts(rule) if not _covered(part, held))
     return list(islice(missing, limits.MAX_CAUSES))
 

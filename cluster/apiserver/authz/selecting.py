@@ -1,6 +1,7 @@
-"""Converts the selectors of lists and watches for authorizers. Pure.
+"""Converts the selectors of lists and watches for authorizers.
 
-An unparsable selector is dropped, which is safe because it widens the request being authorized.
+A selector that cannot be parsed is dropped. This is safe because it only widens the request that
+must be authorized.
 """
 
 from __future__ import annotations

@@ -27,9 +27,11 @@ REMEMBERED = 8192
 
 
 class WebhookAuthorizer:
-    """Config: kubeconfig (a file), timeout_s (10), allowed_ttl_s (300), other_ttl_s (30).
+    """Authorizes requests by sending SubjectAccessReviews to a webhook.
 
-    `failing` is the decision when the webhook does not respond. It is usually "no opinion".
+    `failing` is the decision to use if the webhook does not respond, usually "no opinion". The
+    config keys are `kubeconfig` (a path), `timeout_s` (default 10), `allowed_ttl_s` (default 300)
+    and `other_ttl_s` (default 30).
     """
 
     def __init__(self, seams: Seams, config: Mapping[str, Any], failing: Decision = NONE) -> None:

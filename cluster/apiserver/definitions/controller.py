@@ -1,7 +1,7 @@
 """Maintains the status of CRDs, and deletes the objects of deleted CRDs.
 
-It runs in every API server. Its decisions depend only on the CRDs and are written with optimistic
-concurrency, so concurrent servers apply each change once.
+The controller runs in every API server. Its decisions depend only on the CRDs and are written with
+optimistic concurrency control, so each change is applied only once.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class DefinitionController:
     """Updates the names and conditions of each CRD in turn, and then handles deletions."""
 
     def __init__(self, parts: Parts, served: ServedResource) -> None:
-        """`served` is the CRD resource."""
+        """Create the controller. `served` is the CustomResourceDefinition resource."""
         self._parts, self._registry = parts, served.registry
         self._changed = asyncio.Event()
         self._tasks = Tasks(parts.seams.clock)
@@ -86,7 +86,10 @@ class DefinitionController:
         return names.decide(crd, self._others(crd), self._seams.clock.wall())
 
     async def _write(self, crd: Object) -> None:
-        """Write a CRD's status. CRDs that compete for a name are handled one after the other."""
+        """Update a CRD's status.
+
+        CRDs are updated one at a time, because their names may conflict.
+        """
 
         async def change(newest: Object) -> Object:
             newest["status"] = self._status(newest)
@@ -171,7 +174,7 @@ class DefinitionController:
 
 
 async def _tolerant(writing: Awaitable[object]) -> None:
-    """Await a write, ignoring the errors that mean another server has done it."""
+    """Await a write and ignore NotFound and Conflict, which mean that another server was first."""
     try:
         await writing
     except ApiError as error:

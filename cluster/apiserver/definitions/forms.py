@@ -22,14 +22,17 @@ INLINE_BYTES = 128 * 1024
 
 
 class Converter:
-    """A converter. `webhook` is the CRD's `spec.conversion.webhook`, or None."""
+    """Converts custom resources between API versions.
+
+    `webhook` is the CRD's `spec.conversion.webhook`, or None if it has no conversion webhook.
+    """
 
     def __init__(self, webhook: Mapping[str, Any] | None, client: WebhookClient, seams: Seams):
         self.webhook = webhook
         self._client, self._seams = client, seams
 
     def rename(self, obj: Object, api_version: str) -> Object:
-        """Convert without a webhook, where versions differ only in their apiVersion."""
+        """Convert an object by changing only its apiVersion, as the None strategy does."""
         obj["apiVersion"] = api_version
         return obj
 
@@ -58,12 +61,12 @@ class Converter:
 
 
 class VersionForm(StoredForm):
-    """One served version. Objects are always written in the storage version."""
+    """Converts custom resources between one served version and the CRD's storage version."""
 
     def __init__(
         self, api_version: str, storage: str, kinds: Mapping[str, CustomKind], converter: Converter
     ) -> None:
-        """`kinds` holds the kinds of all versions of the CRD, by apiVersion."""
+        """Create the converter. `kinds` maps each apiVersion of the CRD to its schema."""
         self._own, self._storage = api_version, storage
         self._kinds, self._converter = kinds, converter
 

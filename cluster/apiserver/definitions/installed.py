@@ -44,13 +44,13 @@ class Parts:
 
     @cached_property
     def definitions(self) -> PreparedObjects[Object]:
-        """Each revision is decoded once and shared, so callers must not modify the objects."""
+        """The decoded CRDs. The objects are shared, so callers must not modify them."""
         return PreparedObjects(self.cache, lambda crd: crd)
 
 
 @dataclass(frozen=True)
 class Version:
-    """One installed version."""
+    """One installed API version of a CRD."""
 
     name: str
     resource: ServedResource
@@ -59,7 +59,11 @@ class Version:
 
 @dataclass(frozen=True)
 class InstalledDefinition:
-    """All versions of a CRD, even unserved ones, since deletion uses the storage version."""
+    """An installed CRD with all its versions.
+
+    Versions that are not served are included, because deleting the CRD's objects requires the
+    storage version.
+    """
 
     crd: Object
     prefix: str
@@ -78,13 +82,16 @@ class InstalledDefinition:
 
 
 def fingerprint(crd: Object) -> object:
-    """Return the CRD fields whose change requires reinstalling it."""
+    """Return the fields of a CRD that require a reinstall when they change."""
     names = (crd.get("status") or {}).get("acceptedNames")
     return crd["metadata"]["uid"], crd["spec"], names
 
 
 def build(crd: Object, parts: Parts) -> InstalledDefinition:
-    """Build a CRD's versions without reading or writing anything. `fan` must then be fed."""
+    """Build the registries and caches of a CRD's versions, without accessing the store.
+
+    The caller must then connect the result's `fan` to the feed.
+    """
     versions = crd["spec"]["versions"]
     group = crd["spec"]["group"]
     kinds = {

@@ -1,7 +1,8 @@
 """Keeps the catalogue in sync with the CRDs in this server's cache.
 
-Every server does this for itself. A request for an unknown resource waits until the cache is as new
-as the store, so no server denies a resource that another has already established.
+Each API server does this independently. A request for an unknown resource waits until the cache has
+caught up with the store, so no server returns a 404 for a CRD that another server has already
+established.
 """
 
 from __future__ import annotations
@@ -61,7 +62,10 @@ class Definitions:
                     await self._settled.wait()
 
     async def _catch_up(self, key: str) -> None:
-        """Catch up with the store if the key could be custom: such groups contain a dot."""
+        """Wait for the latest CRDs if the key could name a custom resource.
+
+        The API group of a custom resource always contains a dot.
+        """
         if "." in key.partition("/")[0]:
             await self._parts.feed.fresh()
             await self.settled()
@@ -101,9 +105,10 @@ class Definitions:
                 await self._try(name, crd)
 
     async def _try(self, name: str, crd: Object) -> None:
-        """Install a CRD, or skip it until it changes if it is unusable.
+        """Install a CRD. If that fails, skip the CRD until it changes.
 
-        A newer server may have written it, and it must not block the others.
+        A CRD that this server cannot handle, such as one written by a newer release, must not block
+        other CRDs.
         """
         self._unusable.pop(name, None)
         try:

@@ -1,6 +1,7 @@
 """Discovery documents, in the legacy format (one per version) and the aggregated format.
 
-They cover this server and the aggregated servers. `aggregation` fetches what the latter serve.
+They cover this server and the aggregated API servers, whose resources the `aggregation` package
+fetches.
 """
 
 from cluster.apiserver.discovery.served import CurrentDiscovery, Others, RemoteVersion

@@ -15,7 +15,7 @@ LIST_KIND = "APIGroupDiscoveryList"
 
 
 def document(version: str, groups: Sequence[Document]) -> Document:
-    """Build the document. `version` is that of the format."""
+    """Build the aggregated discovery document. `version` is the API version of the format."""
     return {
         "kind": LIST_KIND,
         "apiVersion": f"{GROUP}/{version}",
@@ -25,7 +25,7 @@ def document(version: str, groups: Sequence[Document]) -> Document:
 
 
 def group(name: str, versions: Sequence[Document]) -> Document:
-    """Build a group's entry. `versions` starts with the preferred one."""
+    """Build an API group's discovery entry. `versions` must list the preferred version first."""
     metadata: Document = {"creationTimestamp": None}
     if name:
         metadata["name"] = name
@@ -33,7 +33,7 @@ def group(name: str, versions: Sequence[Document]) -> Document:
 
 
 def version(name: str, listed: Sequence[Resource]) -> Document:
-    """Build the entry of a version that this server serves."""
+    """Build the discovery entry for a group version that this server serves."""
     return {
         "version": name,
         "resources": [_resource(r) for r in sorted(listed, key=lambda r: r.plural)],

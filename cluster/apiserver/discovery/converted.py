@@ -10,7 +10,10 @@ Document = dict[str, Any]
 
 
 def version(document: Document, group: str, name: str) -> Document:
-    """Convert an APIResourceList, without freshness. Malformed input raises KeyError or similar."""
+    """Convert an APIResourceList to an aggregated discovery entry without a `freshness` field.
+
+    Malformed input raises KeyError, TypeError or a similar exception.
+    """
     listed = document.get("resources") or []
     found = {r["name"]: _resource(r, group, name) for r in listed if "/" not in r["name"]}
     for each in listed:

@@ -19,7 +19,7 @@ def with_type(kind: str, document: Document) -> Document:
 
 
 def group(name: str, versions: Sequence[str]) -> Document:
-    """Build an APIGroup. `versions` starts with the preferred one."""
+    """Build an APIGroup. `versions` must list the preferred version first."""
     entries = [{"groupVersion": f"{name}/{version}", "version": version} for version in versions]
     return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
@@ -29,7 +29,8 @@ def resource_list(
 ) -> Document:
     """Build an APIResourceList.
 
-    `storage` maps custom resources to their storage apiVersion, or is None if nothing is stored.
+    `storage` maps custom resources to their storage apiVersion. Pass None to omit the storage
+    version hashes.
     """
     entries: list[Document] = []
     for each in sorted(listed, key=lambda r: r.plural):

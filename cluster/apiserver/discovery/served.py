@@ -22,7 +22,7 @@ Document = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class RemoteVersion:
-    """A version that another server serves. `entry` is in the aggregated format."""
+    """A group version of an aggregated API server. `entry` is its aggregated discovery entry."""
 
     group: str
     version: str
@@ -31,7 +31,7 @@ class RemoteVersion:
 
 
 class Others(Protocol):
-    """The aggregated servers. `generation` changes whenever what they serve does."""
+    """Provides the discovery data of aggregated servers. `generation` changes with that data."""
 
     @property
     def generation(self) -> object: ...
@@ -72,12 +72,12 @@ class CurrentDiscovery:
 
 
 class Discovery:
-    """The documents for one set of resources."""
+    """The discovery documents for a fixed set of resources."""
 
     def __init__(
         self, served: Sequence[Resource], others: Others, storage: dict[str, str] | None = None
     ) -> None:
-        """For `storage`, see `Catalogue.storage_versions`."""
+        """Build the documents. `storage` is the result of `Catalogue.storage_versions`."""
         self._paths: dict[str, bytes] = {}
         self._aggregated: dict[tuple[str, str], bytes] = {}
         own: dict[tuple[str, str], list[Resource]] = {}

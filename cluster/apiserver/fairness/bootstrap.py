@@ -34,7 +34,7 @@ KUBE_SYSTEM = "account:kube-system/*"
 
 
 def objects() -> list[Object]:
-    """Return the default objects, levels first."""
+    """Return the default priority levels, followed by the default FlowSchemas."""
     return [*_levels(), *_schemas()]
 
 
@@ -157,7 +157,7 @@ PLURALS = {
 
 
 async def ensure(served: Mapping[str, ServedResource]) -> None:
-    """Create the missing objects, and keep an administrator's changes."""
+    """Create missing default priority levels and FlowSchemas. Existing ones are left unchanged."""
     for wanted in objects():
         place = served[f"{API_VERSION}/{PLURALS[wanted['kind']]}"]
         registry = place.registry

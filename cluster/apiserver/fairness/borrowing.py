@@ -1,7 +1,8 @@
-"""Seat borrowing between priority levels, as in KEP-1040. Pure.
+"""Seat borrowing between priority levels, as in KEP-1040.
 
-Each level's demand is measured per period. A level keeps at least its non-lendable seats and as
-many of its own as it needs. The rest is divided so that all get the same fraction of their demand.
+Each level's demand is measured per period. A level always keeps its non-lendable seats, and as many
+of its nominal seats as it needs. The remaining seats are divided so that every level gets the same
+fraction of its demand.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ class DemandStatistics:
 
 
 class Demand:
-    """Integrates demand over time. `set` costs only a few additions."""
+    """Accumulates a priority level's seat demand over time. Updates with `set` are cheap."""
 
     __slots__ = ("_area", "_high", "_since_s", "_squares", "_started_s", "_value", "smoothed")
 
@@ -65,9 +66,10 @@ class Share:
 
 
 def allocate(seats: int, shares: Sequence[Share]) -> list[int] | None:
-    """Give each level the same fraction of its demand within its bounds, or None if impossible.
+    """Divide the seats so that each level gets the same fraction of its demand, within bounds.
 
-    The total grows with the fraction, so bisection finds it.
+    Returns None if the bounds cannot be met. The total grows with the fraction, so the fraction is
+    found by bisection.
     """
     if sum(s.least for s in shares) > seats or sum(s.most for s in shares) < seats:
         return None

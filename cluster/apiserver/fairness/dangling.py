@@ -19,7 +19,7 @@ class DanglingConditions:
         self._seen: tuple[list[tuple[str, int]], set[str]] | None = None
 
     async def refresh(self) -> None:
-        """Write the conditions that are wrong. Several servers may do this concurrently."""
+        """Update outdated Dangling conditions. Several servers may do this concurrently."""
         schemas = _entries(self._schemas)
         levels = {entry.key.rpartition("/")[2] for entry in _entries(self._levels)}
         seen = [(entry.key, entry.revision) for entry in schemas], levels

@@ -1,4 +1,4 @@
-"""Admits requests: finds each request's flow and priority level, and takes seats there."""
+"""Classifies each request into a flow and a priority level, and acquires seats at that level."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ HEADERS = "X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID"
 
 @dataclass(frozen=True, slots=True)
 class Classification:
-    """The level and flow of a kind of request, and the response headers that name them."""
+    """A request's priority level and flow, and the response headers that identify them."""
 
     level: Level
     flow: int
@@ -71,7 +71,10 @@ _METRICS: tuple[tuple[str, str, Callable[[Level], int]], ...] = (
 
 
 class Fairness:
-    """The dispatcher. It tracks the FlowSchema and PriorityLevelConfiguration caches."""
+    """The API Priority and Fairness dispatcher.
+
+    It reads its configuration from the FlowSchema and PriorityLevelConfiguration caches.
+    """
 
     def __init__(
         self, flow_schemas: ResourceCache, levels: ResourceCache, clock: Clock, seats: int = SEATS
@@ -137,7 +140,10 @@ class Fairness:
         return found
 
     def _search(self, asked: Attributes) -> Classification:
-        """Find a request's place. During startup, before any objects exist, nothing is limited."""
+        """Find a request's priority level and flow.
+
+        Requests are not limited during startup, before any FlowSchema exists.
+        """
         for schema in self._ordered:
             if schema.level in self.levels and schema.fits(asked):
                 flow = f"{schema.name}/{schema.flow(asked)}".encode()
@@ -177,7 +183,7 @@ class Fairness:
 
 
 def _share(level: Level, seen: DemandStatistics) -> Share:
-    """Compute a level's share. An exempt level still takes its part of the seats."""
+    """Compute a priority level's minimum, maximum and desired seats. Exempt levels count too."""
     shape = level.shape
     own, high = shape.nominal, math.ceil(seen.high)
     least = max(shape.least, min(own, high))

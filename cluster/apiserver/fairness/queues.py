@@ -1,8 +1,9 @@
-"""A priority level: its seats, and fair queues for the requests that find none free.
+"""Priority levels, with fair queues for the requests that wait for a free seat.
 
-A flow's hash selects a hand of queues (shuffle sharding), and a request joins the shortest, so a
-busy flow shares few queues with a quiet one. Queues are served by start-time fair queuing (Goyal,
-Vin, Cheng 1996): the queue that has used the fewest seats goes next.
+A flow's hash selects a subset (hand) of the queues, and a request joins the shortest queue in the
+hand. With this shuffle sharding, a busy flow shares few queues with a quiet flow. Queues are served
+by start-time fair queuing (Goyal, Vin, Cheng 1996): the queue that has used the fewest seats goes
+next.
 """
 
 from __future__ import annotations
@@ -20,15 +21,16 @@ QUEUE_WAIT_S = 15.0
 
 
 class Rejected(Exception):
-    """There is neither a seat nor room in a queue. The message is upstream's reason."""
+    """No seat is free and the request cannot be queued. The message is upstream's reason string."""
 
 
 @dataclass(frozen=True)
 class Shape:
-    """A level's configuration. With 0 `queues`, excess requests are rejected.
+    """A priority level's configuration. If `queues` is 0, excess requests are rejected.
 
-    `seats` is None for no limit. `nominal` is the level's share of the server's seats, `least` what
-    remains after maximum lending, and `most` what it has after maximum borrowing.
+    `seats` is None if the level is unlimited. `nominal` is the level's share of the server's seats.
+    `least` is the number of seats left after maximum lending, and `most` is the number after
+    maximum borrowing.
     """
 
     seats: int | None
@@ -42,15 +44,16 @@ class Shape:
 
 @dataclass
 class _Queue:
-    """A queue. `start` is the virtual time at which its next request may start."""
+    """A request queue. `start` is the virtual time at which its next request may start."""
 
     waiting: deque[tuple[asyncio.Future[None], int]] = field(default_factory=deque)
     start: float = 0.0
 
 
 class Level:
-    """A level. Call `enter`, and `leave` with the returned seats after serving the request.
+    """A priority level, which limits the number of concurrent requests.
 
+    Call `enter` before serving a request, and pass the returned seats to `leave` afterwards.
     `limit` is the current number of seats, after lending and borrowing.
     """
 
@@ -89,7 +92,10 @@ class Level:
         self._dispatch()
 
     def _fits(self, seats: int) -> bool:
-        """Whether a request fits. One that is wider than the level runs when the level is empty."""
+        """Return whether enough seats are free for a request.
+
+        A request that needs more seats than the level has can run when the level is idle.
+        """
         return self.limit is None or not self.seats_used or self.seats_used + seats <= self.limit
 
     def _take(self, seats: int) -> None:
@@ -161,7 +167,7 @@ def _expire(turn: asyncio.Future[None]) -> None:
 
 
 def dealt(flow: int, queues: int, hand_size: int) -> Sequence[int]:
-    """Deal a flow a deterministic hand of distinct queues."""
+    """Select a flow's distinct queues from its hash, for shuffle sharding."""
     hand: list[int] = []
     for left in range(queues, queues - min(hand_size, queues), -1):
         flow, card = divmod(flow, left)

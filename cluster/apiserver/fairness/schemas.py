@@ -1,4 +1,4 @@
-"""Matches requests to FlowSchemas, which assign their flow and priority level. Pure."""
+"""Matches requests to FlowSchemas, which assign their flow and priority level."""
 
 from __future__ import annotations
 

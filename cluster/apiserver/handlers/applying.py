@@ -28,7 +28,10 @@ MAX_ANNOTATION_BYTES = 256 * 1024
 
 
 async def apply_patch(call: Call) -> Response:
-    """Apply a configuration. Responds with 201 if it creates, or 409 with the conflicts."""
+    """Handle a server-side apply request.
+
+    Responds with 201 if the object was created, or with 409 if there are field conflicts.
+    """
     encoder = call.encoder()
     if (same := await _repeated(call)) is not None:
         return await encoder.entry(same)
@@ -53,10 +56,11 @@ async def apply_patch(call: Call) -> Response:
 
 
 async def _repeated(call: Call) -> Entry | None:
-    """Return the object if this request is already known not to change its current version.
+    """Return the cached object if this apply request is known to be a no-op, or else None.
 
-    Decoding, merging and validation would give the same result again. Admission might not, so it
-    runs every time. If it changes the object, the caller starts over.
+    Decoding, merging and validation would give the same result as before, so they are skipped.
+    Admission still runs, because its result can vary. If admission changes the object, the caller
+    processes the request in full.
     """
     registry, known = call.registry, call.served.idle_applies
     entry = registry.cache.get(registry.key(call.namespace, call.target.name))
@@ -114,10 +118,10 @@ def _conformed(call: Call, merged: Object) -> Object:
 
 
 def onto(call: Call, live: Object | None, config: Object, writer: Writer) -> Object:
-    """Apply a configuration to the live object. Raises a 409 on conflicts or a 400.
+    """Apply a configuration to the live object. Raises a 409 on conflicts, or a 400.
 
-    kubectl may take over the fields of client-side apply. Its last-applied annotation is kept up to
-    date, so that it can switch back.
+    kubectl may take over the fields that client-side apply has set. The last-applied annotation is
+    kept up to date, so that users can switch back to client-side apply.
     """
     # The result shares parts with the configuration, and defaults must not leak into a retry.
     new = _merged(call, live, encoding.copied(config), writer)
@@ -178,7 +182,10 @@ def _last_applied(live: Object | None) -> Object | None:
 
 
 def read(call: Call) -> Object:
-    """Decode and check the configuration, without defaults, which no manager has set."""
+    """Decode and check the apply configuration.
+
+    Defaults are not applied, because the field manager must not own them.
+    """
     config = document(call.request)
     _refuse_doubles(call.request, config)
     resource, name = call.resource, call.target.name
@@ -229,7 +236,7 @@ def _refuse_doubles(request: Request, config: Object) -> None:
 
 
 def document(request: Request) -> dict[str, Any]:
-    """Decode the body. Raises a 422 without a field manager."""
+    """Decode the body of an apply request. Raises a 422 if `fieldManager` is missing."""
     if not request.parameter("fieldManager"):
         text = "Required value: is required for apply patch"
         raise field_managers.refused("FieldValueRequired", text, "fieldManager")

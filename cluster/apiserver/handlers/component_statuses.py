@@ -1,7 +1,7 @@
 """The deprecated ComponentStatus API, for `kubectl get componentstatuses`.
 
-Statuses are computed per request. The store's members are queried in their configured order, and
-leader-elected components are judged by their Lease.
+Statuses are computed for each request. The store's members are queried in their configured order.
+The health of a leader-elected component is derived from its Lease.
 """
 
 from __future__ import annotations
@@ -28,7 +28,11 @@ WARNING = "v1 ComponentStatus is deprecated in v1.19+"
 
 
 class ComponentStatuses:
-    """`members()` returns the store's members, and `lease(name)` a Lease in kube-system."""
+    """Serves the ComponentStatus API.
+
+    The `members` callback returns the store's members, and the `lease` callback returns a Lease in
+    kube-system by name.
+    """
 
     resources = (RESOURCE,)
 
@@ -44,7 +48,7 @@ class ComponentStatuses:
         return target.resource_key == "v1/componentstatuses"
 
     async def answer(self, request: Request, target: Target, user: User) -> Response:
-        """Respond with one status or the list."""
+        """Respond with a single ComponentStatus or with the list of all of them."""
         if target.subresource or target.namespace:
             raise status.path_not_found()
         request.warnings.append(WARNING)
@@ -71,7 +75,10 @@ class ComponentStatuses:
         return {name: _component(name, problem) for name, problem in sorted(problems.items())}
 
     async def _store_problems(self) -> list[str]:
-        """Return each member's problem, or "". An unreachable store counts as one member."""
+        """Return an error message for each store member, or "" for a healthy member.
+
+        If the store is unreachable, the result has a single entry.
+        """
         try:
             return [_problem_of(member) for member in await self._members()]
         except (StoreError, TimeoutError) as error:

@@ -57,9 +57,10 @@ def _options(call: Call, kind: str) -> Object:
 
 
 async def _admitted(call: Call, options: Object) -> Object:
-    """Get the pod and run admission. Raises a 404, a denial, or a 400 without an upgrade.
+    """Fetch the pod and run admission on a connect request.
 
-    Webhooks may change the options, so callers must read them afterwards.
+    Raises a 404 if the pod does not exist, a 400 if the request is not an upgrade, or the admission
+    error. Webhooks may change the options, so callers must read them afterwards.
     """
     pod = json_codec.decode(await call.registry.get(call.namespace, call.target.name))
     await call.connect(options)

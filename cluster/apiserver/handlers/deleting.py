@@ -91,7 +91,7 @@ async def delete_collection(call: Call) -> Response:
 
 
 async def _delete_one(call: Call, entry: Entry, options: DeleteOptions) -> bool:
-    """Delete one object and return whether it existed. Raises ApiError if denied."""
+    """Delete one object and return whether it existed. Raises ApiError if admission denies it."""
     namespace, name = entry.fields["metadata.namespace"], entry.fields["metadata.name"]
     try:
         await _admit(call, name, options)

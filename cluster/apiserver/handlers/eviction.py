@@ -60,7 +60,7 @@ async def _try(call: Call, options: DeleteOptions) -> None:
 
 
 def _needs_no_budget(pod: Object) -> bool:
-    """Whether a pod is not running yet or any more, so that evicting it disrupts nothing."""
+    """Return whether a pod is pending, finished or terminating, and so needs no budget check."""
     ended = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed", "Pending")
     return ended or bool(pod["metadata"].get("deletionTimestamp"))
 
@@ -85,7 +85,10 @@ async def _budget_of(call: Call, pod: Object) -> Object | None:
 
 
 def _may_go_unready(budget: Object) -> bool:
-    """Whether unready pods may be evicted: always, or by default while the budget is met."""
+    """Return whether a PodDisruptionBudget allows the eviction of unready pods.
+
+    The AlwaysAllow policy always does. The default policy does so only while the budget is met.
+    """
     if budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
         return True
     found = budget.get("status") or {}
@@ -94,7 +97,7 @@ def _may_go_unready(budget: Object) -> bool:
 
 
 def _pin(options: DeleteOptions, pod: Object) -> DeleteOptions:
-    """Add preconditions for the examined pod version, unless the client gave its own."""
+    """Add the pod's UID and resourceVersion as preconditions, unless the client has set them."""
     asked = options.preconditions
     version = asked.resource_version or pod["metadata"]["resourceVersion"]
     uid = asked.uid or pod["metadata"]["uid"]

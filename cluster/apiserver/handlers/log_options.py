@@ -1,4 +1,4 @@
-"""Parses and validates the PodLogOptions in the query of pods/log. Pure."""
+"""Parses and validates the PodLogOptions in the query of pods/log."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ STREAMS = ("All", "Stdout", "Stderr")
 
 
 def read(request: Request) -> dict[str, str]:
-    """Return the query for the kubelet. Raises a 400 if malformed, or a 422 if invalid."""
+    """Convert a log request's options to query parameters for the kubelet.
+
+    Raises a 400 if an option is malformed, or a 422 if its value is invalid.
+    """
     query = {name: "true" for name in FLAGS if request.flag(name)}
     causes: list[Cause] = []
     for name, least in NUMBERS.items():

@@ -1,4 +1,4 @@
-"""Parses the selectors, versions and limits of reads. Errors are a 400 or 422."""
+"""Parses the selector, resource version and limit parameters of read requests."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _check_match(match: str, version: str, token: str) -> None:
 
 
 def refuse(field: str, text: str) -> None:
-    """Raise a 422 for a parameter that is forbidden here."""
+    """Raise a 422 for a query parameter that is not allowed in this request."""
     _invalid("FieldValueForbidden", f"Forbidden: {text}", field)
 
 

@@ -34,10 +34,10 @@ Apply = Callable[[Object], Object]
 
 @dataclass(frozen=True)
 class Patch:
-    """A parsed patch, which `apply` applies.
+    """A parsed patch. Call `apply` to apply it to an object.
 
-    `parts` holds the top-level fields that it touches, or None if that is unknown. `doubles` holds
-    its duplicate fields.
+    `parts` holds the top-level fields that the patch touches, or None if they are unknown.
+    `doubles` lists the duplicate fields in the patch.
     """
 
     apply: Apply
@@ -149,7 +149,7 @@ def conform(
     asked: Patch,
     form: Kind | None = None,
 ) -> Object:
-    """Check the result of a patch like a request body. It must keep its kind and name."""
+    """Check a patched object in the same way as a request body. Its kind and name cannot change."""
     bodies.require_kind(new, old["apiVersion"], old["kind"])
     warnings = list(request.warnings)
     try:

@@ -118,7 +118,7 @@ def _service_port(service: Object, asked: str) -> Object:
 
 
 async def _node(call: Call, named: ProxyTarget, prefix: str) -> Backend:
-    """Return a node's backend, which is its kubelet unless another port is given."""
+    """Return the proxy backend for a node. This is its kubelet unless another port is given."""
     host, kubelet_port = await kubelet_of(call, named.name)
     if named.port in ("", str(kubelet_port)):
         return Backend(host, kubelet_port, call.context.kubelets.tls, prefix)
@@ -128,7 +128,10 @@ async def _node(call: Call, named: ProxyTarget, prefix: str) -> Backend:
 
 
 def _backend(scheme: str, address: str, port: int, prefix: str) -> Backend:
-    """Build a backend. Raises a 400 for addresses no pod can have, which protects the host."""
+    """Build a proxy backend.
+
+    To protect the host, this raises a 400 for addresses that cannot belong to a pod.
+    """
     try:
         parsed = ipaddress.ip_address(address)
     except ValueError:
@@ -145,5 +148,8 @@ def _usual(scheme: str) -> str:
 
 
 def _unchecked(scheme: str) -> ssl.SSLContext | None:
-    """Return an unverified TLS context, as upstream, since pod certificates are unknown."""
+    """Return a TLS context that skips verification, or None for plain HTTP.
+
+    As upstream, the proxy does not verify pod certificates, because their CA is unknown.
+    """
     return unverified_context() if scheme == "https" else None

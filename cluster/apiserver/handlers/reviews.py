@@ -46,7 +46,7 @@ Review = Callable[[ReviewRequest], Awaitable[Object]]
 
 
 class Reviews:
-    """Serves all six kinds. `now_s` returns the wall time."""
+    """Serves the six review APIs, such as TokenReview. `now_s` returns the wall-clock time."""
 
     def __init__(
         self,

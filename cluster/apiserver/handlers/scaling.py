@@ -40,7 +40,7 @@ async def update(call: Call) -> Response:
 
 
 async def patch(call: Call) -> Response:
-    """Handle a PATCH."""
+    """Handle a PATCH of the scale subresource."""
     media_type = patching.media_type(call.request)
     if media_type == applying.APPLY_YAML:
         return await _apply(call)
@@ -84,7 +84,10 @@ def _refuse_invalid(call: Call, scale: Object) -> None:
 
 
 def _track(call: Call, new: Object, old: Object) -> None:
-    """Update managedFields as if the Scale, which omits 0 replicas, were the whole object."""
+    """Update managedFields after a write to the scale subresource.
+
+    A replica count of 0 is treated as unset, because a Scale omits it.
+    """
     if _has_owner(call, old):
         tracked = _as_scale(call, new)
         field_managers.track(call, tracked, _as_scale(call, old))
@@ -97,7 +100,7 @@ def _has_owner(call: Call, obj: Object) -> bool:
 
 
 def _as_scale(call: Call, obj: Object) -> Object:
-    """Return a copy of the object without a replica count of 0."""
+    """Return a copy of the object in which a replica count of 0 is omitted, as in a Scale."""
     *parents, name = call.served.scale.spec_replicas
     copy: Object = encoding.copied(obj)
     if (at(copy, tuple(parents)) or {}).get(name) == 0:
@@ -119,7 +122,10 @@ async def _written(call: Call, change: Callable[[Object], Awaitable[Object]]) ->
 
 
 async def _apply(call: Call) -> Response:
-    """Apply a Scale. Its replicas field and that field's managers are the object's."""
+    """Handle a server-side apply of a Scale.
+
+    The replica count and its field managers are stored in the scaled object.
+    """
     scale = await offload.compute(applying.document, call.request)
     bodies.require_kind(scale, API_VERSION, KIND)
     await offload.compute(applying.require_declared, call, scale, None, BUILTIN)
@@ -141,7 +147,7 @@ async def _apply(call: Call) -> Response:
 
 
 def _applied(call: Call, obj: Object, config: Object, writer: Writer) -> Object:
-    """Apply a replica count. A count without an owner belongs to `before-first-apply`."""
+    """Apply a replica count. If the old count has no manager, `before-first-apply` owns it."""
     live = _as_scale(call, obj)
     if at(live, call.served.scale.spec_replicas) and not _has_owner(call, live):
         fields = sets.from_paths(iter([tuple(f"f:{n}" for n in call.served.scale.spec_replicas)]))

@@ -20,9 +20,10 @@ PREFIX_BYTES = 4
 
 
 async def serve(request: Request, run: Callable[[Stream], Awaitable[None]], binary: bool) -> None:
-    """Let `run` write to the socket until it finishes or the client disconnects.
+    """Upgrade the request to a WebSocket and run the watch `run` on it.
 
-    Raises ApiError (400) for an invalid handshake, and ConnectionError.
+    Returns when the watch finishes or the client disconnects. Raises ApiError (400) for an invalid
+    handshake, or ConnectionError.
     """
     link, protocol = sockets.accept(request, (BASE64,))
     socket = WebSocket(link)
@@ -34,7 +35,7 @@ async def serve(request: Request, run: Callable[[Stream], Awaitable[None]], bina
 
 
 class _Form:
-    """The encoding of messages."""
+    """The encoding of a watch's WebSocket messages."""
 
     def __init__(self, binary: bool, encoded: bool) -> None:
         self._binary, self._encoded = binary, encoded
@@ -64,7 +65,10 @@ class SocketStream:
         self._idle.set()
 
     async def follow(self, run: Callable[[Stream], Awaitable[None]]) -> None:
-        """Send everything that `run` writes, and flush when it returns. Raises ConnectionError."""
+        """Run the watch `run`, send its output to the socket, and flush when it returns.
+
+        Raises ConnectionError if the client disconnects.
+        """
         async with alongside(self._send(), run(self)) as [sending, writing]:
             try:
                 await asyncio.wait([sending, writing], return_when=asyncio.FIRST_COMPLETED)

@@ -61,7 +61,10 @@ def _headers(encoder: ResponseEncoder) -> dict[str, str]:
 
 
 async def _plan(call: Call) -> Session:
-    """Validate the options and wait for the revision. No error status can be sent afterwards."""
+    """Validate a watch's options and wait for its starting revision.
+
+    This must happen before the response starts, while an error status can still be sent.
+    """
     request = call.request
     encoder = call.encoder()
     version = request.parameter("resourceVersion")
@@ -113,7 +116,7 @@ async def _reach(call: Call, version: str) -> None:
 
 
 class Session:
-    """One watch: initial objects, then events as the cache delivers them."""
+    """One open watch, which sends the initial objects and then the events from the cache."""
 
     def __init__(
         self,
@@ -124,7 +127,7 @@ class Session:
         marked: bool,
         costly: Selection | None = None,
     ) -> None:
-        """`costly`: a selection that the session matches in a worker thread."""
+        """Create a session. `costly` is a selection that must be matched in a worker thread."""
         self._costly = costly
         self.encoder, self.call = encoder, call
         self._entries = entries
@@ -188,7 +191,7 @@ class Session:
     # -- called by faults --------------------------------------------------------------------
 
     def cut(self) -> None:
-        """End the response now. The API allows a watch to end at any time."""
+        """Close the watch now. The API allows a server to close a watch at any time."""
         self._ended.set()
 
     def hold(self) -> None:

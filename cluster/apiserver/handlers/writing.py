@@ -44,7 +44,10 @@ async def update(call: Call) -> Response:
 
 
 async def replaced(call: Call, obj: Object, old: Object) -> Object:
-    """Return an admitted copy of the request's object. The original is kept for retries."""
+    """Return a copy of the request's object after field tracking and mutating admission.
+
+    The original is left unchanged, so that the update can be retried.
+    """
     new = await offload.compute(encoding.copied, obj)
     await offload.compute(field_managers.track, call, new, old)
     await call.admit("update", new, old)

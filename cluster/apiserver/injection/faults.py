@@ -68,7 +68,7 @@ class ApiFaults:
 
 
 class Fault:
-    """One active rule."""
+    """One active API fault, which applies its rule to the matching requests."""
 
     def __init__(self, rule: Rule, context: Context, observed: Evidence) -> None:
         self._rule, self._context, self._observed = rule, context, observed
@@ -145,7 +145,7 @@ class Fault:
         return await handler(call)
 
     async def _stop(self, handler: Handler, call: Call) -> Response | None:
-        """Count the client's successful writes, and stop responding after the chosen one."""
+        """Count the client's successful writes, and stop responding after the configured number."""
         answer = await handler(call)
         if answer is None or answer.status >= 400:
             return answer

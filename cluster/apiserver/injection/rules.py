@@ -1,4 +1,4 @@
-"""Rules that select the requests of an API fault and define its effect (pure)."""
+"""Rules that select the requests affected by an API fault and define the fault's effect."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ REASONS = {
 
 @dataclass(frozen=True)
 class Requests:
-    """Selects requests. An unset field matches everything, and strings are globs: `system:*`.
+    """A request filter. Unset fields match everything, and strings are globs such as `system:*`.
 
-    `resources` uses kubectl's names: "pods", "deployments.apps", "pods/status".
+    `resources` uses kubectl's names, such as "pods", "deployments.apps" or "pods/status".
     """
 
     user: str = "*"
@@ -61,10 +61,10 @@ def resource_name(target: Target) -> str:
 
 @dataclass(frozen=True)
 class Rule:
-    """Applies `effect` to the fraction `share` of the selected requests.
+    """A fault rule, which applies `effect` to the fraction `share` of the selected requests.
 
-    `revision` is the revision of the old state, or 0 for the current one. `number` is the write
-    after which a client is stopped, counted from 1.
+    For stale reads, `revision` is the revision to serve, or 0 for the revision at which the fault
+    began. For stopping a client, `number` is the last write that is executed, counted from 1.
     """
 
     effect: str
@@ -77,7 +77,7 @@ class Rule:
     number: int = 1
 
     def concerns(self, verb: str) -> bool:
-        """Return whether a real server could show this effect for the verb."""
+        """Return whether the effect applies to this verb, as it could on a real API server."""
         if self.effect == ERROR and self.code == 409:
             return verb in CAN_CONFLICT
         if self.effect == OLD_STATE:

@@ -29,7 +29,7 @@ async def pass_on(
     prefix: str = "",
     host: str = "",
 ) -> Response | None:
-    """Relay a response whose head has been read. The connection is left open.
+    """Relay a backend's response after its headers have been read. The connection stays open.
 
     Returns None if the response was streamed or the connection was upgraded. For `prefix` and
     `host`, see `messages.answer_headers`. Raises BackendError only if nothing has been sent to the

@@ -24,7 +24,7 @@ UPGRADE_TIMEOUT_S = 30.0
 
 @dataclass(frozen=True)
 class Backend:
-    """A backend. Redirects are rewritten to our path `prefix`, unless it is empty."""
+    """A proxy backend. If `prefix` is set, redirects are rewritten to paths below that prefix."""
 
     host: str
     port: int
@@ -37,9 +37,10 @@ class Backend:
 
 
 async def forward(seams: Seams, request: Request, backend: Backend, target: str) -> Response | None:
-    """Return the response, or None if it was streamed or the connection was upgraded.
+    """Forward a request to a backend and return the response.
 
-    Raises BackendError only if nothing has been sent to the client.
+    Returns None if the response was streamed or the connection was upgraded. Raises BackendError
+    only if nothing has been sent to the client.
     """
     connection = await _dial(seams, backend)
     try:

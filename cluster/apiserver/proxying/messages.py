@@ -1,4 +1,4 @@
-"""Filters and rewrites the headers of proxied requests and responses (pure)."""
+"""Filters and rewrites the headers of proxied requests and responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def upgrade_of(headers: Mapping[str, str]) -> str:
 
 
 def request_headers(request: Request) -> dict[str, str]:
-    """Return the headers to forward. The caller adds the host and the length."""
+    """Return the request headers to forward. The caller adds Host and Content-Length."""
     kept = {
         name: text
         for name, text in request.headers.items()
@@ -46,9 +46,10 @@ def request_headers(request: Request) -> dict[str, str]:
 
 
 def answer_headers(headers: Mapping[str, str], prefix: str, host: str) -> dict[str, str]:
-    """Return the response headers for the client.
+    """Return the backend's response headers, filtered for the client.
 
-    Redirects within the backend are rewritten to go through `prefix`, our path to its root.
+    Redirects within the backend are rewritten to start with `prefix`, the proxy path of the
+    backend's root.
     """
     left_out = HOP_BY_HOP | {"content-length", "content-type", "date"}
     left_out |= _CORS if prefix else frozenset()

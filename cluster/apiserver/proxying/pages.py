@@ -1,4 +1,4 @@
-"""Rewrites the links in a backend's HTML pages so that they go through the proxy (pure)."""
+"""Rewrites the links in a backend's HTML pages so that they go through the proxy."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def _comment_end(page: bytes, at: int) -> int:
 
 
 def _linked(text: bytes, tag: re.Match[bytes], names: tuple[str, ...], rewrite: Rewrite) -> bytes:
-    """Rewrite the links in `text`, which is a tag and, for raw text tags, its content."""
+    """Rewrite the links in one HTML tag. For a raw text element, `text` includes its content."""
 
     def attribute(found: re.Match[bytes]) -> bytes:
         before, name, equals, value = found.groups()

@@ -20,7 +20,7 @@ class Tracing(NamedTuple):
 
 
 def load(path: str) -> Tracing:
-    """Load the file. Raises OSError or ValueError."""
+    """Load a TracingConfiguration file. Raises OSError or ValueError."""
     data = Path(path).read_bytes()
     document = config_files.of_kind(data, path, KIND, VERSIONS, FIELDS, closed=True)
     per_million = int(document.get("samplingRatePerMillion") or 0)

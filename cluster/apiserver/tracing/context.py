@@ -14,7 +14,7 @@ _FORM = re.compile(r"00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})")
 
 
 class TraceContext(NamedTuple):
-    """Hexadecimal IDs, and whether the caller records the trace."""
+    """A W3C trace context: the trace and span IDs in hexadecimal, and the sampled flag."""
 
     trace_id: str
     span_id: str
@@ -28,7 +28,7 @@ _current: ContextVar[TraceContext | None] = ContextVar("trace", default=None)
 
 
 def parse(header: str) -> TraceContext | None:
-    """Return None for an invalid header, which must be ignored."""
+    """Parse a `traceparent` header. Returns None if it is invalid and must be ignored."""
     found = _FORM.fullmatch(header.strip())
     if found is None or not int(found[1], 16) or not int(found[2], 16):
         return None

@@ -25,10 +25,10 @@ ERROR = 2
 
 
 class Exporter:
-    """Exports queued spans while `run` is running."""
+    """Queues spans and sends them to the collector from its `run` loop."""
 
     def __init__(self, endpoint: str, server: str, seams: Seams) -> None:
-        """`server` is the name of this API server."""
+        """Create an exporter. `server` is the name of this API server."""
         self._endpoint, self._clock = endpoint, seams.clock
         self._about = {"service.name": "apiserver", "service.instance.id": server}
         self._waiting: deque[Span] = deque()
@@ -57,13 +57,13 @@ class Exporter:
                     await send(encode(self._about, spans), timeout=TIMEOUT_S)
                 except grpc.aio.AioRpcError as error:
                     told = f"{error.code().name}: {error.details()}"
-                    log.warning("%d spans are lost, %s: %s", len(spans), self._endpoint, told)
+                    log.warning("dropped %d spans for %s: %s", len(spans), self._endpoint, told)
         finally:
             await channel.close()
 
 
 def encode(about: Mapping[str, str], spans: Sequence[Span]) -> pb.ExportTraceServiceRequest:
-    """Build the export request."""
+    """Build an OTLP export request from the spans and the resource attributes in `about`."""
     resource = pb.Resource(attributes=_attributes(about))
     scope = pb.ScopeSpans(spans=[_span(span) for span in spans])
     return pb.ExportTraceServiceRequest(

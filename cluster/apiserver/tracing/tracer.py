@@ -19,9 +19,10 @@ MILLION = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class TracedRequest:
-    """A request in progress. `own` is None if it is not sampled.
+    """The tracing state of a request in progress.
 
-    `parent` is a span of the same trace. `link` is the trace that an untrusted client named.
+    `own` is the request's span context, or None if the request is not sampled. `parent` is the
+    caller's span in the same trace. `link` is the trace context that an untrusted client sent.
     """
 
     own: TraceContext | None = None
@@ -32,7 +33,7 @@ class TracedRequest:
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A completed request."""
+    """The span of a completed request."""
 
     context: TraceContext
     begun: TracedRequest
@@ -42,9 +43,10 @@ class Span:
 
 
 class Tracer:
-    """Passes spans to `record`. Without `record`, it only propagates trace contexts.
+    """Creates spans for requests and passes them to the `record` callback.
 
-    `per_million` is the sampling rate for requests that are not yet part of a trace.
+    If `record` is None, the tracer only propagates trace contexts. `per_million` is the sampling
+    rate for requests that are not yet part of a trace.
     """
 
     def __init__(
@@ -53,7 +55,10 @@ class Tracer:
         self._seams, self._record, self._per_million = seams, record, per_million
 
     def begin(self, request: Request, user: User, started_s: float) -> TracedRequest | None:
-        """Return None if `end` need not be called. `started_s` is a value of the clock's `now`."""
+        """Start tracing a request. `started_s` is its start time on the monotonic clock.
+
+        Pass the result to `end`, unless it is None.
+        """
         header = request.headers.get(context.HEADER, "")
         if not header and self._record is None:
             return None

@@ -15,7 +15,7 @@ ON_START, ALWAYS = "onstart", "true"
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """The writes that give every served group version an APIService."""
+    """The APIServices to create, update and delete so that each served group version has one."""
 
     create: tuple[Object, ...]
     update: tuple[Object, ...]
@@ -43,9 +43,10 @@ def local(group: str, version: str, kind: str) -> Object:
 
 
 def changes(wanted: Mapping[str, Object], held: Mapping[str, Object], starting: bool) -> Changes:
-    """Compare desired and existing APIServices by name. Objects without the label are ignored.
+    """Compute the changes that turn the existing APIServices into the desired ones.
 
-    ON_START objects are created and repaired only while `starting` is true.
+    APIServices without the automanaged label are ignored. ON_START objects are created and repaired
+    only while `starting` is true.
     """
     create, update, delete = [], [], []
     for name, obj in wanted.items():
@@ -64,6 +65,6 @@ def changes(wanted: Mapping[str, Object], held: Mapping[str, Object], starting: 
 
 
 def managed(obj: Object) -> str:
-    """Return ON_START or ALWAYS, or "" if the server does not manage the object."""
+    """Return an APIService's automanaged label (ON_START or ALWAYS), or "" if it has none."""
     found = (obj["metadata"].get("labels") or {}).get(LABEL, "")
     return found if found in (ON_START, ALWAYS) else ""

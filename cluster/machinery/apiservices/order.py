@@ -39,7 +39,7 @@ USUAL_GROUP, USUAL_VERSION, BETA_VERSION, CORE_VERSION = 1000, 100, 12, 1
 
 
 class Priority(NamedTuple):
-    """Higher values are listed first."""
+    """The discovery priority of a group and version. Higher values are listed first."""
 
     group: int
     version: int
@@ -63,7 +63,7 @@ def versions(found: Iterable[tuple[str, Priority]]) -> list[str]:
 
 
 def groups(found: Iterable[tuple[str, str, Priority]]) -> list[str]:
-    """Order the groups of (group, version, priority) entries by their highest priority."""
+    """Sort group names by descending priority, given (group, version, priority) entries."""
     highest: dict[str, int] = {}
     for group, _, priority in found:
         highest[group] = max(priority.group, highest.get(group, 0))

@@ -35,7 +35,7 @@ class ServiceReference:
 
 @dataclass(frozen=True, slots=True)
 class ApiService:
-    """An APIService. `service` is None for local APIs. `ca_bundle` is base64, as in the object."""
+    """A parsed APIService. `service` is None for local APIs, and `ca_bundle` is base64-encoded."""
 
     name: str
     uid: str
@@ -59,7 +59,7 @@ class ApiService:
 
 
 def parse(obj: Object) -> ApiService:
-    """Parse a stored, and therefore valid, object."""
+    """Parse a stored APIService, which is assumed to be valid."""
     metadata, spec = obj["metadata"], obj["spec"]
     service = spec.get("service")
     return ApiService(

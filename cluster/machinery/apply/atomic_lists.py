@@ -18,7 +18,10 @@ _Plan = tuple[tuple[str, ListType | None, "_Plan"], ...]
 
 
 def check(config: Object) -> None:
-    """Raise ValueError for duplicate or missing keys. The value types must have been checked."""
+    """Raise ValueError if a list inside an atomic value has duplicate or missing keys.
+
+    The configuration's field types must already have been checked.
+    """
     type_name = schema.type_for(config["apiVersion"], config["kind"])
     if type_name is not None and config["kind"] != "CustomResourceDefinition":  # It is recursive.
         _visit(config, _plan(type_name, False))

@@ -1,4 +1,4 @@
-"""Types of the built-in kinds, from the schema tables."""
+"""The merge types of the built-in kinds, derived from the schema tables."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ _structs: dict[str, MapType] = {}
 
 
 def _struct(name: str) -> MapType:
-    """Return the one instance for a name. `_filled` adds the fields, since types are recursive."""
+    """Return the shared type object for a struct name.
+
+    It starts without fields, because types can be recursive. `_filled` adds them.
+    """
     return _structs.setdefault(name, MapType())
 
 
 @cache
 def _of(name: str) -> Type:
-    """Return the type for a name in the tables: a definition, scalar, list or map."""
+    """Return the merge type for a type name from the schema tables."""
     if name.startswith("{}"):
         return MapType(rest=_of(name[2:]))
     definition = tables.find(name)
@@ -30,10 +33,10 @@ def _of(name: str) -> Type:
 
 @cache
 def _filled(name: str) -> MapType:
-    """Fill in a type and all types below it.
+    """Populate the fields of a type and of all types nested in it.
 
-    Another thread may be doing the same, or may have been interrupted halfway. So every type is
-    visited, even if it already has fields.
+    Every type is visited even if it already has fields, because another thread may be populating it
+    or may have been interrupted halfway.
     """
     pending, seen = [name], {name}
     while pending:
@@ -51,7 +54,7 @@ def _filled(name: str) -> MapType:
 
 
 def type_of_field(field: tables.Field) -> Type:
-    """Return how a field merges. The structs below it may not be filled in yet."""
+    """Return a field's merge type. Nested struct types may not have their fields yet."""
     if field.is_list:
         if field.list_type == "map":
             return ListType(_of(field.element), field.list_map_keys, _key_defaults(field))
@@ -70,7 +73,7 @@ def _key_defaults(field: tables.Field) -> dict[str, Any]:
 
 
 class Builtin:
-    """All built-in kinds."""
+    """Provides the merge types and version conversions of all built-in kinds."""
 
     def type_of(self, api_version: str, kind: str) -> MapType | None:
         name = tables.type_for(api_version, kind)

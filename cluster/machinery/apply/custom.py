@@ -1,4 +1,4 @@
-"""Types of custom resources, from structural schemas (OpenAPI v3 with x-kubernetes markers)."""
+"""The merge types of custom resources, derived from their structural schemas."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ Schema = dict[str, Any]
 
 
 class Custom:
-    """The versions of one CRD. `schemas` is keyed by apiVersion.
+    """The merge types of a CRD's versions. `schemas` is keyed by apiVersion.
 
-    Fields are assumed to have the same names in all versions. Ownership is computed during a write,
-    where conversion webhooks are not called.
+    Fields are assumed to have the same names in all versions, because conversion webhooks are not
+    called when field ownership is computed.
     """
 
     def __init__(self, schemas: Mapping[str, Schema]) -> None:
@@ -36,14 +36,14 @@ def of_root(schema: Schema) -> MapType:
 
 
 def metadata() -> Type:
-    """ObjectMeta's type."""
+    """Return the merge type of ObjectMeta."""
     pod = BUILTIN.type_of("v1", "Pod")
     assert pod is not None
     return pod.fields["metadata"]
 
 
 def of(schema: Schema) -> Type:
-    """The type of a value that a schema describes."""
+    """Return the merge type of the values that a schema describes."""
     kind = schema.get("type")
     if kind == "array":
         return _list(schema)

@@ -16,12 +16,12 @@ class KeyMissing(ValueError):
 
 
 def field(name: str) -> str:
-    """A field of a struct, or a key of a map."""
+    """Return the path element for a struct field or map key."""
     return "f:" + name
 
 
 def value(item: Any) -> str:
-    """An item of a set."""
+    """Return the path element for an item of a set-type list."""
     return "v:" + orjson.dumps(item, option=_COMPACT).decode()
 
 
@@ -31,7 +31,10 @@ def _one_key(name: str, text: str) -> str:
 
 
 def key(item: Mapping[str, Any], names: Sequence[str], defaults: Mapping[str, Any]) -> str:
-    """An item of a keyed list. Raises KeyMissing if it has none of the key fields."""
+    """Return the path element for an item of a keyed list.
+
+    Raises KeyMissing if the item has none of the key fields.
+    """
     if len(names) == 1:
         only = item.get(names[0])
         if type(only) is str:

@@ -1,4 +1,8 @@
-"""Field ownership: updates take over fields, applies conflict unless forced."""
+"""Tracks field ownership for server-side apply.
+
+An update takes ownership of the fields that it changes. An apply that changes another manager's
+fields is a conflict, unless it is forced.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +26,10 @@ _SYSTEM = frozenset(
 
 
 class Writer(NamedTuple):
-    """The manager, version, subresource and time (RFC 3339) of a write.
+    """The field manager, API version, subresource and RFC 3339 time of a write.
 
-    `ignored` has the fields that the writer never owns, such as "status" or "metadata.labels".
+    `ignored` lists the fields that this writer can never own, such as "status" or
+    "metadata.labels".
     """
 
     manager: str
@@ -47,7 +52,7 @@ class Conflict:
 
 
 class ApplyConflict(Exception):
-    """An apply without force would change fields of other managers."""
+    """An apply without `force` would change fields that other managers own."""
 
     def __init__(self, conflicts: Sequence[Conflict]) -> None:
         self.conflicts = tuple(sorted(conflicts, key=lambda c: (_shown(c.entry), c.field)))
@@ -84,7 +89,7 @@ class _Differences:
         self._known: dict[str, tuple[Tree, Tree] | None] = {}
 
     def of(self, api_version: str) -> tuple[Tree, Tree] | None:
-        """Return (changed, removed), or None if the version is no longer served."""
+        """Return the changed and removed fields in an API version, or None if it is not served."""
         if api_version not in self._known:
             self._known[api_version] = self._compared(api_version)
         return self._known[api_version]
@@ -101,7 +106,7 @@ class _Differences:
 
 
 def _said(config: Object, writer: Writer, kind: MapType) -> Tree:
-    """Return the set of fields that a configuration asks to own."""
+    """Return the set of fields that an apply configuration claims."""
     if not writer.ignored.isdisjoint(config):
         fields_of(config, kind)  # Malformed lists are rejected in ignored parts too.
     fields = fields_of(_ownable(config, writer), kind)
@@ -127,8 +132,8 @@ def _ownable(obj: Object, writer: Writer) -> Object:
 def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions) -> list[Entry]:
     """Return the managedFields after a create (`old` is None), an update or a patch.
 
-    The writer owns the fields that it changed. Other managers lose those and all removed fields. An
-    object without managedFields is not tracked until its first apply.
+    The writer takes ownership of the fields that it changed. Other managers lose the changed and
+    the removed fields. An object without managedFields is not tracked until its first apply.
     """
     live = [] if old is None else old["metadata"].get("managedFields") or []
     asked = new["metadata"].get("managedFields")
@@ -157,7 +162,7 @@ def tracked(old: Object | None, new: Object, writer: Writer, versions: Versions)
 
 
 def _without(entry: Entry, differences: _Differences) -> list[Entry]:
-    """Return what a manager still owns after another manager's write."""
+    """Remove the fields that another manager changed or deleted from a managedFields entry."""
     found = differences.of(entry.get("apiVersion", ""))
     if found is None:
         return []
@@ -205,10 +210,10 @@ def applied(
 def last_applied(
     error: ApplyConflict, live: Object, annotated: Object, writer: Writer, versions: Versions
 ) -> bool:
-    """Return whether all conflicts concern unchanged fields that client-side apply had set.
+    """Return whether all conflicts are on unchanged fields that client-side apply has set.
 
-    `annotated` is the object in the last-applied annotation. kubectl may take over such fields,
-    which is upstream's migration path to server-side apply.
+    kubectl may take over such fields, which is upstream's migration path to server-side apply.
+    `annotated` is the object in the last-applied annotation.
     """
     kind = versions.type_of(writer.api_version, live["kind"])
     if kind is None or annotated.get("apiVersion") != writer.api_version:
@@ -222,7 +227,10 @@ def last_applied(
 
 
 def _entries_before(live: Object | None, writer: Writer, kind: MapType) -> list[Entry]:
-    """Return the current entries. The fields of an untracked object get a placeholder manager."""
+    """Return an object's managedFields entries before an apply.
+
+    If the object has none, all its fields are assigned to a placeholder manager.
+    """
     if live is None:
         return []
     entries: list[Entry] = live["metadata"].get("managedFields") or []
@@ -241,7 +249,10 @@ def _bare(obj: Object) -> Object:
 
 
 def _pruned(new: Object, last: Entry, entries: Iterable[Entry], versions: Versions) -> Object:
-    """Remove fields that the manager no longer applies, in the version of its previous apply."""
+    """Remove the fields that a manager applied previously but no longer applies.
+
+    The fields are compared in the API version of the previous apply.
+    """
     version, own = last["apiVersion"], new["apiVersion"]
     kind = versions.type_of(version, new["kind"])
     if kind is None:

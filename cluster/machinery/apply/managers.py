@@ -21,7 +21,7 @@ MAX_NAME_CHARS = 128
 def entry(
     manager: str, operation: str, api_version: str, time: str, fields: Tree, subresource: str = ""
 ) -> Entry:
-    """Build an entry with its fields in upstream's order."""
+    """Build a managedFields entry, with its keys in upstream's order."""
     made: Entry = {"manager": manager, "operation": operation, "apiVersion": api_version}
     made |= {"time": time, "fieldsType": FIELDS_V1, "fieldsV1": fields}
     return made | {"subresource": subresource} if subresource else made
@@ -35,7 +35,7 @@ def identity(found: Entry) -> tuple[str, str, str, str]:
 
 
 def with_fields(found: Entry, fields: Tree) -> Entry:
-    """Return the entry with another field set, or the entry itself if the set is the same."""
+    """Return a copy of an entry with a new field set, or the same entry if the set is unchanged."""
     return found if found["fieldsV1"] is fields else {**found, "fieldsV1": fields}
 
 
@@ -45,7 +45,7 @@ def is_reset(entries: Any) -> bool:
 
 
 def sent(entries: Any, live: list[Entry]) -> list[Entry]:
-    """Return the client's entries if they are valid, otherwise the live ones."""
+    """Return the managedFields that the client sent if they are valid, or else the stored ones."""
     if not isinstance(entries, list) or not entries or entries == live:
         return live
     if is_reset(entries):
@@ -68,7 +68,10 @@ def _is_sound(found: Any) -> bool:
 
 
 def arranged(entries: Iterable[Entry]) -> list[Entry]:
-    """Drop empty entries, apply the limit and sort like upstream: applies first, then by time."""
+    """Normalize managedFields: drop empty entries, limit their number and sort them.
+
+    As upstream, Apply entries come first, and entries are then ordered by time.
+    """
     kept = [each for each in entries if each["fieldsV1"]]
     if len(kept) > MAX_UPDATE_MANAGERS:
         kept = _capped(kept)
@@ -86,7 +89,7 @@ def _place(found: Entry) -> tuple[str, str, str, str, str]:
 
 
 def _capped(entries: list[Entry]) -> list[Entry]:
-    """Merge the oldest update entries of each version until the limit is met."""
+    """Merge the oldest Update entries of each API version until the limit is met."""
     updaters = sorted((e for e in entries if e["operation"] == UPDATE), key=_place)
     excess = len(updaters) - MAX_UPDATE_MANAGERS
     if excess <= 0:
@@ -112,7 +115,7 @@ def _joined(bucket: list[Entry]) -> Entry:
 
 
 def settle(new: Object, old: Object) -> None:
-    """Keep the old timestamps if nothing else differs, so that the write is a no-op."""
+    """Restore the old managedFields if only their timestamps differ, so the write is a no-op."""
     after, before = new["metadata"].get("managedFields"), old["metadata"].get("managedFields")
     if after is before or not after or not before or len(after) != len(before):
         return

@@ -1,6 +1,6 @@
-"""Merges an applied configuration into a live object, and removes fields that it dropped.
+"""Merges an apply configuration into a live object, and removes the fields no longer applied.
 
-The inputs are never changed. The result shares their unchanged parts.
+The inputs are never modified. The result shares unchanged parts with them.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ def merge(live: Any, config: Any, kind: Type) -> Any:
 
 
 def _merge_lists(live: list[Any], config: list[Any], kind: ListType) -> list[Any]:
-    """Keep the configuration's order. An item that only `live` has stays behind its predecessor."""
+    """Merge two lists in the order of the configuration.
+
+    An item that exists only in the live list keeps its position after its predecessor.
+    """
     old, new = items_of(kind, live), items_of(kind, config)
     waiting = deque((element_of(kind, item), item) for item in live)
     shared = deque(element for element in new if element in old)
@@ -68,7 +71,7 @@ def prune(value: dict[str, Any], last: Tree, owned: Tree, kind: MapType) -> dict
 
 
 def _with_parents(tree: Tree, kind: Type) -> Tree:
-    """Return the set in which each struct field that contains a member is a member too."""
+    """Extend a field set with the struct fields that contain its members."""
     if not isinstance(kind, MapType | ListType):
         return tree
     found = dict(tree)
@@ -82,7 +85,7 @@ def _with_parents(tree: Tree, kind: Type) -> Tree:
 
 
 def _without(value: Any, unwanted: Tree, kind: Type) -> Any:
-    """Return the value without the members of a set."""
+    """Return a copy of the value without the fields in the set `unwanted`."""
     found = resolve(kind, value)
     if isinstance(found, MapType):
         nodes = ((name, item, unwanted.get("f:" + name)) for name, item in value.items())

@@ -27,10 +27,13 @@ class ListType:
 
 @dataclass(slots=True)
 class MapType:
-    """A struct with `fields`, a map whose values are `rest`, or both. `rest` None: no others.
+    """The merge type of a struct or map.
 
-    `zeros` has the fields that Go always serializes, each with the value that it has when it is
-    unset: a zero, `{}` or None. Such a field is never added or removed; it only changes.
+    `fields` holds the types of the declared fields. `rest` is the type of all other keys, or None
+    if no other keys are declared.
+
+    `zeros` maps the fields that Go always serializes to their unset value: a zero, `{}` or None.
+    Such a field can change, but is never added or removed.
     """
 
     fields: dict[str, Type] = field(default_factory=dict)
@@ -45,7 +48,10 @@ class MapType:
 
 
 class Any_:
-    """Upstream's deduced type: maps are granular, and everything else is a leaf."""
+    """The type of a value without a schema.
+
+    As upstream, maps merge by key and the rest is atomic.
+    """
 
 
 Type = Leaf | ListType | MapType | Any_
@@ -56,7 +62,7 @@ OPEN = MapType(rest=ANY, untyped=True)
 
 
 def resolve(kind: Type, value: Any) -> Type:
-    """Return the type with which to descend into a value, or LEAF if it is atomic."""
+    """Return the merge type to use for a value's children, or LEAF if the value is atomic."""
     if isinstance(kind, MapType):
         return kind if isinstance(value, dict) else LEAF
     if isinstance(kind, ListType):
@@ -67,12 +73,12 @@ def resolve(kind: Type, value: Any) -> Type:
 
 
 class Versions(Protocol):
-    """The versions of one kind. Managers may have written through any of them."""
+    """The API versions of one kind. Each field manager may have written a different version."""
 
     def type_of(self, api_version: str, kind: str) -> MapType | None:
-        """Return the type in a version, or None if the version is no longer served."""
+        """Return a kind's merge type in an API version, or None if that version is not served."""
         ...
 
     def convert(self, obj: Object, api_version: str) -> Object:
-        """Convert the object to another version that `type_of` knows."""
+        """Convert an object to another served API version."""
         ...

@@ -1,8 +1,8 @@
-"""Sets of field paths, as trees in the form of fieldsV1.
+"""Sets of field paths, represented as trees in the fieldsV1 format.
 
-A tree maps path elements (`f:spec`, `k:{"name":"c"}`, `v:"x"`) to trees. `{}` below an element
-says that the path so far is a member; with members below it, `"."` says so. The empty tree at
-the root is the empty set. Trees are shared and never changed in place.
+A tree maps path elements (`f:spec`, `k:{"name":"c"}`, `v:"x"`) to subtrees. A path is a member of
+the set if its subtree is `{}` or contains the key `"."`. An empty tree at the root is the empty
+set. Trees are shared and never modified in place.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def is_member(node: Tree) -> bool:
 
 
 def children(node: Tree) -> Tree:
-    """Return the node without its own membership."""
+    """Return a node's children, without the `"."` marker for the node itself."""
     return {element: below for element, below in node.items() if element != SELF}
 
 
@@ -77,7 +77,7 @@ def difference(one: Tree, other: Tree) -> Tree:
 
 
 def _node_difference(one: Tree, other: Tree) -> Tree | None:
-    """Return None if nothing remains."""
+    """Subtract one tree node from another. Returns None if nothing remains."""
     if not one:
         return None if is_member(other) else one
     if not other:  # a member without children
@@ -110,7 +110,7 @@ def _node_intersection(one: Tree, other: Tree) -> Tree | None:
 
 
 def paths(tree: Tree) -> Iterator[tuple[str, ...]]:
-    """The member paths, as tuples of elements."""
+    """Yield the paths in a set, as tuples of path elements."""
     for element, node in tree.items():
         if is_member(node):
             yield (element,)
@@ -120,7 +120,7 @@ def paths(tree: Tree) -> Iterator[tuple[str, ...]]:
 
 
 def from_paths(found: Iterator[tuple[str, ...]]) -> Tree:
-    """The set of these paths."""
+    """Build a field set from paths."""
     tree: Tree = {}
     for path in found:
         single: Tree = LEAF

@@ -14,9 +14,10 @@ _UNKNOWN = re.compile(r'unknown field "(.*)"')
 
 
 def told(unknown: Iterable[str], config: Object, kind: Type) -> str:
-    """Reword findings of strict decoding, such as `unknown field "spec.containers[0].x"`.
+    """Convert the unknown field errors of strict decoding to server-side apply's wording.
 
-    The result is `.spec.containers[name="c"].x: field not declared in schema`. Raises KeyMissing.
+    For example, `unknown field "spec.containers[0].x"` becomes `.spec.containers[name="c"].x: field
+    not declared in schema`. Raises KeyMissing if a list item lacks its key.
     """
     paths = [_UNKNOWN.sub(r"\1", finding) for finding in unknown]
     lines = [f"{_displayed(path, config, kind)}: field not declared in schema" for path in paths]
@@ -33,7 +34,7 @@ def _displayed(path: str, config: Object, kind: Type) -> str:
 
 
 def _below(value: Any, kind: Type, name: str, index: str) -> tuple[str, Any, Type]:
-    """Return the element for one step, and the value and type that it leads to."""
+    """Follow one step of a path, and return its path element and the child's value and type."""
     found = resolve(kind, value)
     if name:
         below = found.below(name) if isinstance(found, MapType) else LEAF

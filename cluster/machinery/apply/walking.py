@@ -1,4 +1,4 @@
-"""Walks over values by their types: lists the fields of one value, and compares two values."""
+"""Traverses values according to their merge types, to list their fields or to compare them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cluster.machinery.codec import json_codec
 
 
 class DuplicateItems(ValueError):
-    """An applied list names the same item twice."""
+    """A list in an apply configuration contains the same item twice."""
 
 
 class Duplicates(tuple[Any, ...]):
@@ -29,7 +29,10 @@ def element_of(kind: ListType, item: Any) -> str:
 
 
 def items_of(kind: ListType, items: list[Any], *, unique: bool = False) -> dict[str, Any]:
-    """Return the items by path element. Raises DuplicateItems if they must be `unique`."""
+    """Index a list's items by path element.
+
+    If `unique` is set, repeated items raise DuplicateItems.
+    """
     found: dict[str, Any] = {}
     repeated: dict[str, list[Any]] = {}
     for item in items:
@@ -61,7 +64,10 @@ def fields_of(value: dict[str, Any], kind: MapType, *, unique: bool = True) -> T
 
 
 def _applied_node(value: Any, kind: Type, unique: bool) -> Tree | None:
-    """Return None for a value that specifies nothing, such as an empty list of keyed items."""
+    """Return the field set that an applied value specifies.
+
+    Returns None if it specifies no fields, as an empty keyed list does.
+    """
     found = resolve(kind, value)
     if isinstance(found, MapType):
         return (fields_of(value, found, unique=unique) or None) if value else LEAF
@@ -77,7 +83,7 @@ def _applied_node(value: Any, kind: Type, unique: bool) -> Tree | None:
 
 
 def added(value: Any, kind: Type) -> Tree:
-    """Return the set for a value that appears or disappears. Every node in it is a member."""
+    """Return the field set of a value that was added or removed, including all its children."""
     found = resolve(kind, value)
     if isinstance(found, MapType):
         fields, rest = found.fields, found.rest or ANY
@@ -95,7 +101,7 @@ def added(value: Any, kind: Type) -> Tree:
 
 
 def compare(old: dict[str, Any], new: dict[str, Any], kind: MapType) -> tuple[Tree, Tree]:
-    """Return the fields of a struct or map that are added or modified, and the removed fields."""
+    """Compare two structs or maps. Returns the added or modified fields, and the removed fields."""
     changed: Tree = {}
     removed: Tree = {}
     zeros = kind.zeros
@@ -136,7 +142,10 @@ def _compare_values(
 
 
 def _compare_unlike(before: Any, after: Any, kind: Type) -> tuple[Tree, Tree]:
-    """Compare a map or list with a leaf. Compared with null, only its entries differ."""
+    """Compare a map or list with a scalar, and return the changed and the removed fields.
+
+    If the scalar is null, only the entries of the map or list count as differences.
+    """
     found, lost = (sets.children(added(value, kind)) for value in (after, before))
     if (before is None and found) or (after is None and lost):
         return found, lost

@@ -19,13 +19,16 @@ UNKNOWN = BuiltIn()
 
 
 def find(obj: Mapping[str, Any]) -> BuiltIn:
-    """Return an object's kind. Other kinds get a placeholder without defaults or validation."""
+    """Return the definition of an object's built-in kind.
+
+    An unknown kind gets a placeholder without defaults or validation.
+    """
     return _by_kind().get((obj.get("apiVersion", ""), obj.get("kind", "")), UNKNOWN)
 
 
 @cache
 def _by_kind() -> Mapping[tuple[str, str], BuiltIn]:
-    """Import the table on first use, because the kinds import packages that import this one."""
+    """Return the table of built-in kinds. It is imported lazily to avoid an import cycle."""
     from cluster.machinery.builtin import table
 
     return table.BY_KIND

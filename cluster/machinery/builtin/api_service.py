@@ -1,4 +1,4 @@
-"""APIService. Its name must match the group and version that it serves."""
+"""The APIService kind. An APIService's name must match the group and version that it serves."""
 
 from __future__ import annotations
 

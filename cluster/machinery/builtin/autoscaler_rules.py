@@ -49,7 +49,7 @@ def _bounds(low: int | None, high: int, errors: ErrorList) -> None:
 
 
 def _reference(reference: Object, path: str, errors: ErrorList, *, grouped: bool) -> None:
-    """Validate a reference. If `grouped` is set, the core group is not allowed."""
+    """Validate an object reference. If `grouped` is set, the core API group is not allowed."""
     validate_reference(reference, path, errors)
     version = reference.get("apiVersion") or ""
     if version.count("/") > 1:
@@ -63,7 +63,7 @@ def _reference(reference: Object, path: str, errors: ErrorList, *, grouped: bool
 
 
 def _metric(metric: Object, path: str, errors: ErrorList) -> None:
-    """Require exactly one metric source, which matches the type."""
+    """Require a metric to have exactly one source, which must match the metric's type."""
     type_ = metric.get("type") or ""
     if not type_:
         errors.required(f"{path}.type", "must specify a metric source type")

@@ -15,7 +15,7 @@ _WITH_REPLACEMENT = {"VolumeAttributesClass"}
 
 
 def derive(stable: Mapping[str, BuiltIn]) -> dict[str, BuiltIn]:
-    """Return the beta kinds by resource. `stable` has the v1 kinds."""
+    """Derive the beta kinds from the v1 kinds in `stable`, and return them by resource."""
     kinds = {}
     for api_version, (names, minor) in beta.VERSIONS.items():
         v1 = beta.stable_version(api_version)
@@ -30,7 +30,10 @@ def derive(stable: Mapping[str, BuiltIn]) -> dict[str, BuiltIn]:
 
 
 def _converting(kind: BuiltIn) -> BuiltIn:
-    """Apply the rules of v1 to the converted object. Upstream's errors also name v1's fields."""
+    """Wrap a v1 kind so that its defaults and validation apply to beta objects by conversion.
+
+    As upstream, error messages use the field names of v1.
+    """
 
     def apply_defaults(obj: Object) -> None:
         if kind.apply_defaults is not None:

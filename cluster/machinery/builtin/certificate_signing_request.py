@@ -55,7 +55,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def _request(text: str, errors: ErrorList) -> None:
-    """Validate the first PEM block, and ignore the text around it."""
+    """Validate the first PEM block of a certificate request. Surrounding text is ignored."""
     pem = base64.b64decode(text)
     block = _BLOCK.search(pem)
     if block is None or block[1] != b"CERTIFICATE REQUEST":
@@ -146,7 +146,7 @@ def _conditions(conditions: list[Object], errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Forbid removing a decision or changing an issued certificate."""
+    """Forbid removing an approval or denial, and changing an issued certificate."""
     before, after = old.get("status") or {}, new.get("status") or {}
     kept = {c.get("type") for c in after.get("conditions") or ()}
     for condition in before.get("conditions") or ():
@@ -185,7 +185,11 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class SigningRequestStrategy(Strategy):
-    """`/approval` writes conditions. `/status` writes everything except approval conditions."""
+    """The write strategy of CertificateSigningRequests.
+
+    `/approval` writes only the conditions. `/status` writes the status except for the approval
+    conditions.
+    """
 
     selectable = ("spec.signerName",)
     has_status = True
@@ -195,12 +199,12 @@ class SigningRequestStrategy(Strategy):
         return frozenset({"spec", status.get(subresource, "status")})
 
     def prepare_update(self, new: Object, old: Object) -> None:
-        """Keep the spec."""
+        """Discard any changes to the spec, which is immutable."""
         super().prepare_update(new, old)
         keep(new, old, "spec")
 
     def prepare_status(self, new: Object, old: Object) -> None:
-        """Keep the existing approval conditions."""
+        """Discard any changes that a status update makes to the approval conditions."""
         super().prepare_status(new, old)
         for type_ in APPROVALS:
             before, after = _of(old, type_), _of(new, type_)
@@ -210,7 +214,7 @@ class SigningRequestStrategy(Strategy):
                     condition.update(kept)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """For `/approval`, keep everything except the conditions."""
+        """Handle a write to `/approval`, which may change only the conditions."""
         super().prepare_status(new, old)
         found = _conditions_of(new)
         new["status"] = {k: v for k, v in (old.get("status") or {}).items() if k != "conditions"}

@@ -26,7 +26,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """Also require `data`."""
+    """Validate a new ControllerRevision, which must have `data`."""
     validate(obj, errors)
     if obj.get("data") is None:
         errors.required("data", "data is mandatory")

@@ -1,4 +1,4 @@
-"""CSIDriver: declares which calls and information a driver needs."""
+"""CSIDriver: describes how Kubernetes interacts with a CSI driver."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.validation.volume_files import lifetime
 
 
 def apply_defaults(obj: Object) -> None:
-    """Require attachment, and support persistent volumes only."""
+    """Default to requiring attachment and to supporting only persistent volumes."""
     spec = part(obj, "spec")
     spec.setdefault("attachRequired", True)
     spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")

@@ -1,4 +1,4 @@
-"""CSINode: the drivers of a node."""
+"""CSINode: the CSI drivers that are installed on a node."""
 
 from __future__ import annotations
 

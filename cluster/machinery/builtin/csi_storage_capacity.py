@@ -1,4 +1,4 @@
-"""CSIStorageCapacity: the free space of one class in one topology."""
+"""CSIStorageCapacity: the available capacity of a StorageClass in one topology segment."""
 
 from __future__ import annotations
 

@@ -82,7 +82,10 @@ class DefinitionStrategy(Strategy):
         return found
 
     def mark_terminating(self, obj: Object) -> None:
-        """Block new objects. The server deletes the existing ones, then removes the finalizer."""
+        """Mark a CRD as terminating, which blocks new custom resources, and add its finalizer.
+
+        The server then deletes the existing custom resources and removes the finalizer.
+        """
         finalizers = obj["metadata"].setdefault("finalizers", [])
         if definition.FINALIZER not in finalizers:
             finalizers.append(definition.FINALIZER)
@@ -100,7 +103,10 @@ class DefinitionStrategy(Strategy):
         )
 
     def holders(self, obj: Object) -> Iterable[str]:
-        """Before deletion begins, report the finalizer that will protect the CRD's objects."""
+        """Return the CRD's finalizers.
+
+        Before deletion begins, the result is the cleanup finalizer that the deletion will add.
+        """
         if not obj["metadata"].get("deletionTimestamp"):
             return [definition.FINALIZER]
         return super().holders(obj)

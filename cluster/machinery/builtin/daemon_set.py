@@ -107,7 +107,7 @@ TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 
 
 class DaemonStrategy(WorkloadStrategy):
-    """Counts template changes in an annotation that only the server writes."""
+    """The write strategy of DaemonSets, which counts template changes in an annotation."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

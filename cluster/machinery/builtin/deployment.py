@@ -115,7 +115,7 @@ class DeploymentStrategy(WorkloadStrategy):
     unowned_by_status = frozenset({"spec", "metadata.labels"})
 
     def observed(self, obj: Object) -> object:
-        """As upstream, a change of annotations also increments the generation."""
+        """Return the spec and the annotations, because both affect the generation."""
         return obj.get("spec"), obj["metadata"].get("annotations") or {}
 
 

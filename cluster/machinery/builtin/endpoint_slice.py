@@ -74,7 +74,10 @@ def _address(address: str, type_: str, path: str, at: int, errors: ErrorList) ->
 
 @lru_cache(maxsize=16384)
 def _wrong(address: str, type_: str) -> list[str]:
-    """Validate an address. Cached, because slices are often rewritten with the same addresses."""
+    """Return the validation errors for an endpoint address.
+
+    Results are cached, because slices are often rewritten with the same addresses.
+    """
     check = formats.ip_address if type_ == "IPv4" else formats.canonical_ip
     return check(address) or formats.endpoint_ip(address)
 
@@ -144,7 +147,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class SliceStrategy(WholeObject):
-    """Handles the deprecated topology field."""
+    """The write strategy of EndpointSlices, which handles the deprecated topology field."""
 
     def observed(self, obj: Object) -> object:
         return super().observed(obj), obj["metadata"].get("labels")

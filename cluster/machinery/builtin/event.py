@@ -1,4 +1,7 @@
-"""Event. core/v1 and events.k8s.io/v1 are views of one object, which expires with a lease."""
+"""The Event kind. Events expire through a store lease.
+
+core/v1 and events.k8s.io/v1 are two views of the same stored object.
+"""
 
 from __future__ import annotations
 
@@ -66,14 +69,17 @@ class EventStrategy(Strategy):
     creates_on_update = True
 
     def fields(self, obj: Object) -> dict[str, str]:
-        """Add `source`, from source.component or reportingComponent."""
+        """Return the selectable fields.
+
+        `source` is source.component, or else reportingComponent.
+        """
         found = super().fields(obj)
         source = (obj.get("source") or {}).get("component")
         return found | {"source": source or obj.get("reportingComponent") or ""}
 
 
 class NewEventStrategy(Strategy):
-    """events.k8s.io/v1."""
+    """The write strategy of events.k8s.io/v1 Events."""
 
     selectable = (
         *(f"regarding.{part}" for part in _REFERENCE),

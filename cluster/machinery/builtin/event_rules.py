@@ -14,7 +14,7 @@ def _core(event: Object) -> Object:
 
 
 def validate(event: Object, errors: ErrorList) -> None:
-    """Require an event to be in the namespace of its object."""
+    """Require an event to be in the same namespace as the involved object."""
     core = _core(event)
     space = (core.get("involvedObject") or {}).get("namespace") or ""
     own = (core.get("metadata") or {}).get("namespace") or ""
@@ -93,5 +93,8 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _value(event: Object, name: str) -> object:
-    """Return a field with its zero value as None. `related` is a pointer, so `{}` is a value."""
+    """Return a field's value, with zero values normalized to None.
+
+    `related` is the exception: it is a pointer in Go, so `{}` differs from unset.
+    """
     return event.get(name) if name == "related" else event.get(name) or None

@@ -97,7 +97,10 @@ def _named(found: Object, is_account: bool, path: str, errors: ErrorList) -> Non
 
 
 def _some(rule: Object, name: str, missing: str, things: str, path: str, errors: ErrorList) -> bool:
-    """Return whether the list has values other than a wildcard. `things` is used in messages."""
+    """Check that a rule's list is not empty, and return whether it has non-wildcard values.
+
+    `things` names the list's items in error messages.
+    """
     found = rule.get(name) or []
     if not found:
         errors.required(f"{path}.{name}", missing)

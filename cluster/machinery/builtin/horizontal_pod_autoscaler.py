@@ -42,7 +42,7 @@ def _scaling_rules(rules: Object, policies: list[tuple[str, int]], window_s: int
 
 
 def apply_old_defaults(obj: Object) -> None:
-    """Apply the same defaults to a v1 object."""
+    """Apply the defaults of an autoscaling/v1 object: one replica and 80% CPU utilization."""
     spec = part(obj, "spec")
     default(spec, "minReplicas", 1)
     if METRICS not in ((obj.get("metadata") or {}).get("annotations") or {}):

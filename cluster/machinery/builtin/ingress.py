@@ -42,7 +42,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """Also require the class annotation to match `ingressClassName` if both are set."""
+    """Validate a new Ingress. Its class annotation must not contradict `ingressClassName`."""
     validate(obj, errors)
     annotation = (obj["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
     if annotation is not None and spec_of(obj).get("ingressClassName") not in (None, annotation):

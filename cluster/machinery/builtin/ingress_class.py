@@ -1,4 +1,4 @@
-"""IngressClass: which controller serves an Ingress."""
+"""IngressClass: selects the controller that serves an Ingress."""
 
 from __future__ import annotations
 

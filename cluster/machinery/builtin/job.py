@@ -108,7 +108,7 @@ class JobStrategy(WorkloadStrategy):
         return job
 
     def prepare_create(self, obj: Object) -> None:
-        """Unless the selector is manual, select pods by the Job's UID."""
+        """Prepare a new Job. Unless `manualSelector` is set, generate a selector from its UID."""
         super().prepare_create(obj)
         if not obj["spec"].get("manualSelector"):
             _select_own_pods(obj)
@@ -124,14 +124,17 @@ class JobStrategy(WorkloadStrategy):
 
 
 def _show_labels_of_pods(job: Object) -> None:
-    """Copy the template's labels to a Job that has none."""
+    """Copy the pod template's labels to the Job if it has no labels of its own."""
     labels = (job["spec"]["template"].get("metadata") or {}).get("labels")
     if labels and not job["metadata"].get("labels"):
         job["metadata"]["labels"] = dict(labels)
 
 
 def _select_own_pods(job: Object) -> None:
-    """Add the generated labels. Conflicting client values are kept, so validation rejects them."""
+    """Add the generated labels and selector to a Job.
+
+    Conflicting values from the client are kept, so that validation rejects them.
+    """
     spec, uid = job["spec"], job["metadata"]["uid"]
     labels = dict.fromkeys(UID_LABELS, uid)
     labels |= dict.fromkeys(NAME_LABELS, job["metadata"].get("name", ""))

@@ -87,7 +87,7 @@ def validate_spec(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _restart(policy: str | None, fails: bool, path: str, errors: ErrorList) -> None:
-    """Validate the restart policy. `fails` says whether there is a pod failure policy."""
+    """Validate a Job's restart policy. `fails` is true if it has a pod failure policy."""
     if policy in (None, "", "Always"):
         errors.required(path, 'valid values: "OnFailure", "Never"')
     elif policy not in ("OnFailure", "Never"):
@@ -138,7 +138,7 @@ def _indexed(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _many(spec: Object, path: str, errors: ErrorList) -> None:
-    """Apply the stricter limits for many completions. The status must fit every index."""
+    """Apply stricter limits to a Job with many completions, so that its status stays small."""
     if spec.get("maxFailedIndexes") is None:
         detail = f"must be specified when completions is above {MAX_INDEXED}"
         errors.required(f"{path}.maxFailedIndexes", detail)
@@ -157,7 +157,10 @@ _PLACEMENT = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Forbid most changes. A suspended Job can change its pods' placement and resources."""
+    """Forbid most changes to a Job's spec.
+
+    The pod placement and resources of a suspended Job may still be changed.
+    """
     after, before = spec_of(new), spec_of(old)
     if after is not before and after != before:
         for name in _FIXED:
@@ -179,7 +182,10 @@ def _completions(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _template(template: Object, old: Object, errors: ErrorList) -> None:
-    """Allow a suspended Job to change labels, annotations, placement and resources."""
+    """Validate a change to a Job's pod template.
+
+    Only a suspended Job may change, and only its labels, annotations, placement and resources.
+    """
     if not _is_waiting(old):
         errors.invalid("spec.template", template, IMMUTABLE)
         return
@@ -196,7 +202,7 @@ def _is_waiting(job: Object) -> bool:
 
 
 def _with_what_may_change(before: Object, after: Object) -> Object:
-    """Return the old pod spec with the placement and resources of the new one."""
+    """Return the old pod spec with the placement and resources taken from the new spec."""
     pod = {k: v for k, v in before.items() if k not in (*_PLACEMENT, "affinity")}
     pod |= {name: after[name] for name in _PLACEMENT if name in after}
     affinity = {k: v for k, v in (before.get("affinity") or {}).items() if k != "nodeAffinity"}

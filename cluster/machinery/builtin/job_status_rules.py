@@ -1,7 +1,8 @@
-"""Validates Job status updates, from any controller.
+"""Validates updates to a Job's status, regardless of which controller sends them.
 
-Terminal conditions are final, and all pods must be counted first. The rules check only what a write
-changes, because a spec change can violate them until the next status update.
+A terminal condition is final, and may be set only after all pods have been counted. The rules check
+only the fields that a write changes, because a spec change can violate them until the next status
+update.
 """
 
 from __future__ import annotations
@@ -67,7 +68,10 @@ def _uncounted(pods: Object, errors: ErrorList) -> None:
 def _conditions(
     now: set[str], was: set[str], changed: set[str], spec: Object, errors: ErrorList
 ) -> None:
-    """Require the interim condition before a terminal one, and forbid removing either."""
+    """Validate changes to a Job's conditions.
+
+    A terminal condition requires its interim condition, and neither may be removed.
+    """
     for one, other, detail in _CLASHES:
         if {one, other} <= now and changed & {one, other}:
             errors.wrong(_CONDITIONS, detail)
@@ -91,7 +95,7 @@ def _conditions(
 
 
 def _counters(status: Object, before: Object, spec: Object, errors: ErrorList) -> None:
-    """Forbid decreasing counters. Only an elastic indexed Job can lose successes."""
+    """Forbid decreasing the pod counters. Only an elastic indexed Job may decrease `succeeded`."""
     shrinks = (
         spec.get("completionMode") == "Indexed"
         and spec.get("completions") == spec.get("parallelism")

@@ -1,4 +1,4 @@
-"""The description that each module of this package provides for its kind."""
+"""The definition of a built-in kind, which each module of this package provides."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ if TYPE_CHECKING:  # Importing their packages would import this module.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuiltIn:
-    """The behaviour of a kind. Each module's `KINDS` has one per resource key."""
+    """The defaults, validation, write strategy and table columns of a built-in kind.
+
+    Each kind's module exports `KINDS`, which has one instance per resource key.
+    """
 
     strategy: Strategy | None = None
     """None if objects of this kind are not stored."""

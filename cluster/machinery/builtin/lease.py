@@ -1,7 +1,7 @@
-"""Lease. A Lease that counts its transitions also claims a key for the current term.
+"""The Lease kind. A Lease that sets `leaseTransitions` owns a store key for its current term.
 
 The key is created and deleted in the transactions that change the holder. Any transaction can
-therefore test whether a term is still current (see `cluster.storage.fencing`).
+therefore test whether a leadership term is still current (see `cluster.storage.fencing`).
 """
 
 from __future__ import annotations

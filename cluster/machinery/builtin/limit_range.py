@@ -78,7 +78,7 @@ _ORDER = (
 
 
 def _ordered(name: str, own: dict[str, str], path: str, errors: ErrorList) -> None:
-    """Check the order of `own`, the bounds of one resource."""
+    """Check that the minimum, the defaults and the maximum of one resource are in order."""
     for low, high, text, at, shown in _ORDER:
         if low in own and high in own and quantity.parse(own[low]) > quantity.parse(own[high]):
             told = text.format(quantity.canonical(own[low]), quantity.canonical(own[high]))

@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicyBinding: where a policy applies."""
+"""MutatingAdmissionPolicyBinding: binds a policy to resources and parameters."""
 
 from __future__ import annotations
 

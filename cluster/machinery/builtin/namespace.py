@@ -1,4 +1,4 @@
-"""Namespace: it stays Terminating until the namespace controller has emptied it."""
+"""The Namespace kind. A deleted namespace is Terminating until its controller has emptied it."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class NamespaceStrategy(Strategy):
         _label(new)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """`/finalize` writes spec.finalizers and nothing else."""
+        """Handle a write to `/finalize`, which may change only `spec.finalizers`."""
         finalizers = (new.get("spec") or {}).get("finalizers")
         keep_all_but_managers(new, old)
         keep(new, old, "status")

@@ -1,4 +1,4 @@
-"""Node. A node registers itself, including its status."""
+"""The Node kind: defaults, validation, table columns and write strategy."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def validate(node: Object, errors: ErrorList) -> None:
 
 
 def validate_new(node: Object, errors: ErrorList) -> None:
-    """Also validate the swap status."""
+    """Validate a new node, including its swap status."""
     validate(node, errors)
     nodes.validate_swap(node.get("status") or {}, errors)
 
@@ -107,7 +107,10 @@ def _address(obj: meta.Object, type_: str) -> str:
 
 
 class NodeStrategy(Strategy):
-    """A node registers itself with its status, so creation keeps it."""
+    """The write strategy of Nodes.
+
+    A create keeps the status, because kubelets register with one.
+    """
 
     selectable = ("spec.unschedulable",)
     has_status = True

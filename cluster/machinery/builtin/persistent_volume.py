@@ -62,7 +62,10 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _sources(spec: Object, before: Object) -> Object:
-    """Return the immutable source fields. The expansion Secret may be added later."""
+    """Return the immutable source fields of a volume spec.
+
+    `controllerExpandSecretRef` is excluded if it was unset before, because it may be added later.
+    """
     found = {name: value for name, value in spec.items() if name in persistent_volumes.SOURCES}
     if found.get("csi") and "controllerExpandSecretRef" not in (before.get("csi") or {}):
         found["csi"] = {k: v for k, v in found["csi"].items() if k != "controllerExpandSecretRef"}
@@ -148,7 +151,7 @@ class VolumeStrategy(Strategy):
 
 
 class PersistentVolumeStrategy(VolumeStrategy):
-    """Records the time of the last phase transition."""
+    """The write strategy of PersistentVolumes, which records the time of the last phase change."""
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaim. Once it is bound, it can grow, but little else can change."""
+"""The PersistentVolumeClaim kind. A bound claim can be expanded, but is mostly immutable."""
 
 from __future__ import annotations
 
@@ -66,7 +66,11 @@ _KNOWN = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnap
 
 
 class ClaimStrategy(VolumeStrategy):
-    """Keeps `dataSource` and `dataSourceRef` consistent, since clients may know only one."""
+    """The write strategy of PersistentVolumeClaims.
+
+    It keeps `dataSource` and `dataSourceRef` consistent, because a client may know only one of the
+    two fields.
+    """
 
     def prepare_create(self, obj: Object) -> None:
         super().prepare_create(obj)
@@ -79,7 +83,7 @@ class ClaimStrategy(VolumeStrategy):
 
 
 def _settle_sources(spec: Object, before: Object) -> None:
-    """Drop the sources that upstream ignores, and fill in each field from the other."""
+    """Drop unsupported data sources, and sync `dataSource` and `dataSourceRef` with each other."""
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if reference and reference.get("namespace") and before.get("dataSourceRef") is None:
         reference = None

@@ -24,7 +24,11 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Apply the spec's defaults. For pods only, also default requests and service links."""
+    """Apply a pod's defaults.
+
+    Unlike a pod template, a pod also gets defaults for its resource requests and
+    `enableServiceLinks`.
+    """
     spec = part(obj, "spec")
     apply_spec(spec)
     if spec["terminationGracePeriodSeconds"] < 0:
@@ -117,7 +121,7 @@ class _Story:
             self._read_deletion()
 
     def _read_init_containers(self, total: int) -> bool:
-        """Return whether an init container is unfinished. The first such one sets the reason."""
+        """Return whether any init container is unfinished, and take the reason from the first."""
         for index, container in enumerate(self._status.get("initContainerStatuses") or []):
             self._count_restarts(container, sidecar=container["name"] in self._sidecars)
             state = container.get("state") or {}
@@ -233,7 +237,7 @@ class PodStrategy(Strategy):
         _keep_observed_generations(status, before)
 
     def prepare_other(self, new: Object, old: Object, subresource: str) -> None:
-        """`/ephemeralcontainers` and `/resize` write only their part of the spec."""
+        """Handle a write to `/ephemeralcontainers` or `/resize`, which change part of the spec."""
         spec = new.get("spec") or {}
         keep(new, old, "status")
         lists = ("containers", "initContainers") if subresource == "resize" else ()
@@ -271,7 +275,7 @@ def _keep_observed_generations(status: Object, before: Object) -> None:
 
 
 def _same_addresses(status: Object) -> None:
-    """Make `podIP` the first of `podIPs`. If they differ, the older field `podIP` wins."""
+    """Make `podIP` and the first entry of `podIPs` agree. If they differ, `podIP` wins."""
     one, several = status.get("podIP"), status.get("podIPs")
     first = several[0].get("ip") if several else None
     if one and one != first:
@@ -281,7 +285,10 @@ def _same_addresses(status: Object) -> None:
 
 
 def _resize(kept: Object, asked: Object) -> None:
-    """Copy resources and resize policies. Validation later rejects a changed container list."""
+    """Copy the requested resources and resize policies into the existing pod spec.
+
+    If the request changed the list of containers, validation rejects it later.
+    """
     keep(kept, asked, "resources")
     for kind in ("containers", "initContainers"):
         new, old = asked.get(kind) or [], kept.get(kind) or []

@@ -35,7 +35,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """Also check the preemption policy, which is immutable afterwards."""
+    """Validate a new PriorityClass, including its immutable preemption policy."""
     validate(obj, errors)
     policies = ("Never", "PreemptLowerPriority")
     errors.one_of("preemptionPolicy", obj.get("preemptionPolicy"), policies)

@@ -42,7 +42,10 @@ _OLD_ANNOTATION = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares"
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """Require settings for limited levels. Only the level `exempt` can be exempt."""
+    """Validate a priority level.
+
+    A Limited level needs its `limited` settings, and only the level named `exempt` may be Exempt.
+    """
     spec, name = spec_of(obj), obj["metadata"].get("name")
     type_, limited, exempt = spec.get("type") or "", spec.get("limited"), spec.get("exempt")
     if _OLD_ANNOTATION in (obj["metadata"].get("annotations") or {}):
@@ -97,7 +100,7 @@ MAX_HASH_BITS = 60
 
 
 def _queues(queuing: Object, path: str, errors: ErrorList) -> None:
-    """Validate the queues. A flow's hand of queues must be derivable from one hash."""
+    """Validate the queuing settings. One hash must have enough bits to select a hand of queues."""
     for name in ("queueLengthLimit", "queues", "handSize"):
         if queuing.get(name, 0) <= 0:
             errors.invalid(f"{path}.{name}", queuing.get(name, 0), "must be positive")

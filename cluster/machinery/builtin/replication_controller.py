@@ -30,7 +30,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """The selector is a plain map of labels."""
+    """Validate a ReplicationController, whose selector is a plain map of labels."""
     spec = spec_of(obj)
     errors.not_negative("spec.replicas", spec.get("replicas"))
     errors.not_negative("spec.minReadySeconds", spec.get("minReadySeconds"))
@@ -54,7 +54,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class ControllerStrategy(ReplicaStrategy):
-    """Orphans the pods by default when the controller is deleted."""
+    """The write strategy of ReplicationControllers. By default, a deletion orphans their pods."""
 
     orphans = True
 

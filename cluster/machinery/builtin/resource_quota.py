@@ -51,7 +51,7 @@ def _amounts(amounts: Object | None, path: str, errors: ErrorList) -> None:
 
 
 def _miscounted(spec: Object, scope: str) -> list[str]:
-    """Return the quota's resources that the scope cannot track."""
+    """Return the quota's resource names that are not allowed with this scope."""
     counted = _SCOPES.get(scope)
     if counted is None:
         return []

@@ -55,7 +55,7 @@ class SliceOfDevices(SpecOnly):
     selectable = ("spec.nodeName", "spec.driver")
 
     def prepare_create(self, obj: Object) -> None:
-        """Timestamp the device taints, because tolerations can be limited in time."""
+        """Add timestamps to a new slice's device taints, because tolerations can expire."""
         super().prepare_create(obj)
         _date_taints(obj, obj["metadata"]["creationTimestamp"])
 

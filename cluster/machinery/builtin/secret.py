@@ -1,4 +1,4 @@
-"""Secret. Its type determines the required keys."""
+"""The Secret kind. A Secret's type determines which keys it must have."""
 
 from __future__ import annotations
 

@@ -96,7 +96,7 @@ PORT_CLAIMS = keys.CLAIMS + "servicenodeports/"
 
 class Pick(Protocol):
     def __call__(self, kind: str, family: str = "") -> str:
-        """Return a free value. `family` applies to addresses."""
+        """Return a free node port or IP address. `family` applies only to addresses."""
         ...
 
 
@@ -166,7 +166,7 @@ _HEALTH_PORT = "healthCheckNodePort"
 
 
 def _drop_what_the_old_type_needed(spec: Object, before: Object) -> None:
-    """On a change of type, drop unchanged fields that the new type does not use, as upstream."""
+    """Drop the unchanged fields that a Service no longer needs after a change of its type."""
     for uses, names in _USED:
         is_left = all(spec.get(name) == before.get(name) for name in names)
         if is_left and uses(before) and not uses(spec):
@@ -211,7 +211,10 @@ _USED: tuple[tuple[Callable[[Object], bool], tuple[str, ...]], ...] = (
 def _assign_ips(
     spec: Object, old: Object | None, pick: Pick, families: Sequence[str], errors: ErrorList
 ) -> None:
-    """Assign one address per IP family of the Service. `families` are the cluster's."""
+    """Assign one cluster IP per IP family of the Service.
+
+    `families` lists the cluster's families.
+    """
     if spec.get("clusterIP") and not spec.get("clusterIPs"):
         spec["clusterIPs"] = [spec["clusterIP"]]  # newer clients set both fields
     service_families.settle(spec, old, families, errors)
@@ -223,7 +226,7 @@ def _assign_ips(
 
 
 def _refuse_shared_ports(spec: Object, errors: ErrorList) -> None:
-    """Reject a node port that maps to several ports. One port can have several protocols."""
+    """Reject a node port that is used for two Service ports, unless only their protocols differ."""
     led_to: dict[int, int] = {}
     for at, port in enumerate(spec.get("ports") or ()):
         number = port.get("nodePort")
@@ -234,7 +237,10 @@ def _refuse_shared_ports(spec: Object, errors: ErrorList) -> None:
 
 
 def _shared_port(spec: Object, port: Object) -> int | None:
-    """Return the node port of another entry with this port number. Only new Services share one."""
+    """Return the node port of another Service port with the same number, or None.
+
+    A node port is shared automatically only when a Service is created.
+    """
     for other in spec["ports"]:
         if other.get("port") == port.get("port") and other.get("nodePort"):
             return int(other["nodePort"])

@@ -14,7 +14,7 @@ def row(obj: meta.Object, now_s: float) -> Cells:
 
 
 class AccountStrategy(ReturnedWhenDeleted):
-    """References to Secrets keep only their names."""
+    """The write strategy of ServiceAccounts, which reduces Secret references to their names."""
 
     def prepare_create(self, obj: meta.Object) -> None:
         _keep_secret_names(obj)

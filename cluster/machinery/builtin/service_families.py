@@ -1,7 +1,7 @@
-"""Validates and defaults the IP families and cluster IPs of a Service like upstream (pure).
+"""Validates and defaults the IP families and cluster IPs of a Service, as upstream does.
 
 A Service can set `ipFamilyPolicy`, `ipFamilies` and `clusterIPs`. Omitted fields are derived from
-the others, from the previous version of the Service and from the cluster's families.
+the other fields, from the previous version of the Service and from the cluster's families.
 """
 
 from __future__ import annotations
@@ -78,9 +78,10 @@ def _check_their_families(listed: list[str], families: list[str], errors: ErrorL
 
 
 def settle(spec: Object, old: Object | None, offered: Sequence[str], errors: ErrorList) -> None:
-    """Fill in the policy and the families.
+    """Fill in a Service's `ipFamilyPolicy` and `ipFamilies`.
 
-    `old` is the previous spec. `offered` lists the cluster's families, primary first.
+    `old` is the previous spec. `offered` lists the cluster's families, with the primary family
+    first.
     """
     if old is not None and _prefers_as_before(spec, old):
         return  # adding a family to the cluster does not change existing Services
@@ -163,7 +164,10 @@ def _completed(policy: str, families: list[str], can_have: Sequence[str]) -> lis
 
 
 def check_change(new: Object, old: Object, errors: ErrorList) -> None:
-    """Forbid changes to the primary address and family. Secondary ones follow the policy."""
+    """Forbid changes to a Service's primary cluster IP and IP family.
+
+    The secondary IP and family may be added or removed if `ipFamilyPolicy` allows it.
+    """
     if is_headless(new) and is_headless(old):
         return
     before = addresses(old)

@@ -31,7 +31,7 @@ def is_reachable(spec: Object) -> bool:
 
 
 def has_health_port(spec: Object) -> bool:
-    """Return whether load balancers need a port on which to check nodes for endpoints."""
+    """Return whether the Service needs a health check node port."""
     return is_balanced(spec) and spec.get("externalTrafficPolicy") == "Local"
 
 

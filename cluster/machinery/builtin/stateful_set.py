@@ -74,7 +74,7 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_new(obj: Object, errors: ErrorList) -> None:
-    """Also validate the service name and the claim templates, which are immutable."""
+    """Validate a new StatefulSet, including its immutable service name and claim templates."""
     validate(obj, errors)
     if name := spec_of(obj).get("serviceName"):
         errors.all_invalid("spec.serviceName", name, formats.label(name))

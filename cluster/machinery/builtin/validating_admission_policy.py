@@ -31,7 +31,7 @@ def apply_defaults(obj: Object) -> None:
 
 
 def validate_shared(spec: Object, errors: ErrorList) -> None:
-    """Validate the match rules, parameters and variables that both kinds of policy have."""
+    """Validate the fields that validating and mutating admission policies have in common."""
     if (policy := spec.get("failurePolicy")) not in FAILURE_POLICIES:
         errors.not_supported("spec.failurePolicy", policy, FAILURE_POLICIES)
     if spec.get("paramKind") is not None:
@@ -142,7 +142,7 @@ def _annotation(annotation: Object, name: str, path: str, errors: ErrorList) -> 
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Validate the status."""
+    """Validate changes to a policy's status."""
     status = new.get("status") or {}
     if status == (old.get("status") or {}):
         return
@@ -156,7 +156,7 @@ def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def printer(part: str) -> Printer:
-    """Return the printer for a kind of policy whose rules are in the field `part`."""
+    """Return the table printer for a policy kind. `part` names the field that holds its rules."""
     title = Column(part.capitalize(), "integer")
     return Printer((NAME, title, Column("ParamKind"), AGE), partial(_row, part))
 

@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicyBinding: where a policy applies."""
+"""ValidatingAdmissionPolicyBinding: binds a policy to resources and parameters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""VolumeAttachment: a volume that is to be attached to a node."""
+"""VolumeAttachment: a request to attach a volume to a node."""
 
 from __future__ import annotations
 

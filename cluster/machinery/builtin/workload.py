@@ -59,7 +59,7 @@ def is_clear(selector: Object, kind: str, errors: ErrorList) -> bool:
 
 
 def validate_match(spec: Object, errors: ErrorList) -> None:
-    """Require the selector to match the template's labels. A missing one matches nothing."""
+    """Require the selector to match the template's labels. A missing selector matches nothing."""
     selector = spec.get("selector")
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or None
     if selector is None or not matching.from_object(selector).matches(labels or {}):
@@ -75,7 +75,7 @@ def validate_no_deadline(spec: Object, kind: str, errors: ErrorList) -> None:
 
 
 def number(value: int | str) -> int:
-    """Return the count or the percentage, or 0 if the value is neither."""
+    """Return the number in an integer or a percentage string, or 0 if the value is neither."""
     if isinstance(value, int):
         return value
     digits = value.removesuffix("%")
@@ -83,7 +83,7 @@ def number(value: int | str) -> int:
 
 
 def validate_share(value: int | str, path: str, errors: ErrorList, *, of_all: bool = True) -> None:
-    """Validate a count or a percentage. With `of_all`, it must not exceed 100 %."""
+    """Validate a count or a percentage. If `of_all` is set, a percentage may not exceed 100%."""
     errors.all_invalid(path, value, formats.percent_or_count(value))
     if of_all and intstr.is_percent(value) and number(value) > 100:
         errors.invalid(path, value, "must not be greater than 100%")
@@ -102,7 +102,7 @@ TEMPLATE_COLUMNS = (
 
 
 def images(template: dict[str, Any] | None) -> Cells:
-    """Return the cells with the container names and images."""
+    """Return the CONTAINERS and IMAGES table cells for a pod template."""
     containers = ((template or {}).get("spec") or {}).get("containers") or []
     return [
         ",".join(container["name"] for container in containers),

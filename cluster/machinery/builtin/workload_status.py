@@ -17,7 +17,10 @@ _PARTS = {
 def check_replicas(
     new: Object, old: Object, errors: ErrorList, ready: str = "readyReplicas"
 ) -> None:
-    """Require counters between zero and the number of replicas. `ready` is used in messages."""
+    """Require each status counter to be between zero and the number of replicas.
+
+    `ready` is the name of the ready replicas field in error messages.
+    """
     status = new.get("status") or {}
     if status == (old.get("status") or {}):
         return

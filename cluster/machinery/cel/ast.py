@@ -1,4 +1,4 @@
-"""The syntax tree. Nodes are compared by identity; `position` counts code points."""
+"""The CEL syntax tree. Nodes are compared by identity, and positions count code points."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Kind = Literal[
 
 @dataclass(eq=False, slots=True)
 class Node:
-    """An expression."""
+    """The base class of expression nodes."""
 
     position: int
 
@@ -42,7 +42,10 @@ class Ident(Node):
 
 @dataclass(eq=False, slots=True)
 class Select(Node):
-    """`operand.field`; with `test`, `has(operand.field)`; with `optional`, `operand.?field`."""
+    """A field selection, `operand.field`.
+
+    If `test` is set, it is `has(operand.field)`. If `optional` is set, it is `operand.?field`.
+    """
 
     operand: Node
     field: str
@@ -55,9 +58,10 @@ class Select(Node):
 
 @dataclass(eq=False, slots=True)
 class Call(Node):
-    """`target.function(args)` or `function(args)`; operators are calls of `_+_` and the like.
+    """A call, `target.function(args)` or `function(args)`.
 
-    Chains of `&&` and of `||` are one call each, so that they may be long.
+    Operators are calls of functions such as `_+_`. A chain of `&&` or `||` is a single call, so
+    that a long chain does not exceed the depth limit.
     """
 
     function: str
@@ -72,7 +76,7 @@ class Call(Node):
 
 @dataclass(eq=False, slots=True)
 class ListNode(Node):
-    """`[a, ?b]`. `optional` holds the indexes of the optional items."""
+    """A list literal such as `[a, ?b]`. `optional` holds the indexes of the optional items."""
 
     items: tuple[Node, ...]
     optional: frozenset[int] = frozenset()
@@ -92,7 +96,7 @@ class Entry:
 
 @dataclass(eq=False, slots=True)
 class MapNode(Node):
-    """`{a: b}`, or `Name{a: b}` if it has a `type_name`."""
+    """A map literal `{a: b}`, or a struct literal `Name{a: b}` if `type_name` is set."""
 
     entries: tuple[Entry, ...]
     type_name: str = ""
@@ -106,9 +110,9 @@ class MapNode(Node):
 
 @dataclass(eq=False, slots=True)
 class Comprehension(Node):
-    """A macro over a range: `range.kind(names..., [condition,] body)`.
+    """A comprehension macro, `range.kind(names..., [condition,] body)`.
 
-    `condition` is the filter of a three-argument map or transform, and is None elsewhere.
+    `condition` is the optional filter of a map or transform macro, and is None otherwise.
     """
 
     kind: Kind

@@ -45,9 +45,10 @@ _PREDICATES = {"all": "_&&_", "exists": "_||_", "exists_one": "_?_:_", "filter":
 class CheckResult:
     """The result of type checking.
 
-    `names` maps identifiers and paths to variables. `constants` holds type names and
-    `has(variables.x)`. `functions` has the matching overloads of each call, and `namespaced` has
-    the calls whose target is part of the function's name.
+    `names` maps identifiers and paths to the variables that they refer to. `constants` holds the
+    values of type names and of `has(variables.x)`. `functions` holds the matching overloads of each
+    call. `namespaced` holds the calls whose target is part of the function's name, as in
+    `sets.contains`.
     """
 
     root: Node
@@ -69,7 +70,7 @@ def check(
     structs: Mapping[str, Type],
     library: Library,
 ) -> CheckResult:
-    """Check an expression. Raises CompileError with all issues."""
+    """Type-check an expression. Raises a CompileError that lists all issues."""
     checker = _Checker(variables, structs, library)
     checked = checker.checked = CheckResult(root)
     try:

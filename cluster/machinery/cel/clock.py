@@ -1,4 +1,4 @@
-"""Parses and formats timestamps and durations, and converts between time zones (pure)."""
+"""Parses and formats timestamps and durations, and converts between time zones."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def from_seconds(seconds: int) -> Timestamp:
 
 
 def format_timestamp(value: Timestamp) -> str:
-    """RFC 3339 in UTC, with as many decimals as are needed."""
+    """Format a timestamp as RFC 3339 in UTC, without trailing zeros in the fraction."""
     seconds, ns = divmod(value.ns, NS)
     whole = (_EPOCH + timedelta(seconds=seconds)).isoformat()[:19]
     fraction = f".{ns:09d}".rstrip("0") if ns else ""

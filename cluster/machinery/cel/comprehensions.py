@@ -45,7 +45,10 @@ def compile_comprehension(node: Comprehension, compile_: Callable[[Node], Eval])
 
 
 def _items(found: Any, count: int) -> Iterable[tuple[Any, ...]]:
-    """Return the variables' values for each step: an item or key, or an (index or key, value)."""
+    """Iterate over a list or map, and yield the loop variables' values for each step.
+
+    One variable receives the item or key. Two variables receive the index or key, and the value.
+    """
     if isinstance(found, list):
         return ((item,) for item in found) if count == 1 else enumerate(found)
     if isinstance(found, dict):
@@ -65,7 +68,10 @@ def _bound(
 
 
 def _quantifier(decisive: bool, cost: int) -> Any:
-    """Build `all` or `exists`. An error is raised only if no item decides the result."""
+    """Build the loop for the `all` or `exists` macro.
+
+    An error for one item is raised only if no other item determines the result.
+    """
 
     def loop(state: Any, items: Any, body: Eval, condition: Eval | None) -> Any:
         failure: EvaluationError | None = None

@@ -16,14 +16,17 @@ Variable = tuple[str, Type]
 
 @dataclass(frozen=True)
 class Environment:
-    """Variables by name, which may be qualified, and the types that `Name{...}` can construct."""
+    """The variables, struct types and functions that an expression can use.
+
+    Variable names may be qualified. Struct types are constructed with `Name{...}`.
+    """
 
     variables: Mapping[str, Type]
     structs: Mapping[str, Type] = field(default_factory=dict)
     library: Library = KUBERNETES
 
     def compile(self, source: str) -> Program:
-        """Parse, check and compile. Raises CompileError."""
+        """Parse, type-check and compile an expression. Raises CompileError."""
         tree = parser.parse(source)
         found = checker.check(tree, source, self.variables, self.structs, self.library)
         return Program(found, source)

@@ -50,7 +50,7 @@ ZERO = Range(0, 0)
 
 
 def estimate(checked: CheckResult) -> Range:
-    """The cost of a checked expression."""
+    """Estimate the minimum and maximum cost of a type-checked expression."""
     return _Estimator(checked).cost(checked.root)
 
 
@@ -138,7 +138,10 @@ class _Estimator:
         return size_of_declared(declared) if self.is_read(node) else size_of_type(declared)
 
     def is_read(self, node: Node) -> bool:
-        """Return whether the node is a field path. Upstream does not follow fields of maps."""
+        """Return whether the node is a variable or a field path.
+
+        As upstream, map keys do not count.
+        """
         if isinstance(node, Select):
             of_map = node not in self.checked.names and (
                 self.checked.types[node.operand].name == "map"
@@ -161,14 +164,14 @@ class _Estimator:
 
 
 def size_of_type(what: Type) -> Range:
-    """Return the size of a computed value."""
+    """Estimate the size of a computed value from its type."""
     if what.name not in _SIZED:
         return _exactly(1)
     return Range(0, MAX_REQUEST_BYTES if what.max_size is None else what.max_size)
 
 
 def size_of_declared(what: Type) -> Range:
-    """Return the size of a field's value. Upstream uses the declared size, or 0 for scalars."""
+    """Estimate the size of a field's value from its declared maximum. Scalars default to 0."""
     if what.name in _SIZED:
         return size_of_type(what)
     return Range(0, what.max_size or 0)

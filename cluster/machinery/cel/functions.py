@@ -122,7 +122,7 @@ _PLAIN: dict[str, type] = {
 
 
 def accepts(param: Type) -> Callable[[Any], bool] | None:
-    """Return a predicate for the values that a parameter accepts, or None if it accepts all."""
+    """Return a predicate that tests values against a parameter type, or None for any type."""
     if param.is_dyn or param.is_param:
         return None
     if param.name == "int":

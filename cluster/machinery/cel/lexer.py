@@ -1,4 +1,4 @@
-"""Splits an expression into tokens, following "Syntax" in the language definition."""
+"""Splits an expression into tokens, following the "Syntax" section of the CEL specification."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _PLAIN = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v":
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token. `kind` is ident, constant, end, or the operator itself."""
+    """A token. `kind` is "ident", "constant", "end", or the text of an operator."""
 
     kind: str
     position: int

@@ -1,4 +1,4 @@
-"""A precedence parser for the grammar in the language definition."""
+"""An operator-precedence parser for the CEL grammar."""
 
 from __future__ import annotations
 

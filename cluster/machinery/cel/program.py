@@ -36,7 +36,7 @@ NO_OVERLOAD = "no such overload"
 class Meter:
     """The remaining cost budget. Several evaluations can share one meter.
 
-    Within a `TimeSlice`, the limit is that of the time slice.
+    Inside a `TimeSlice`, the budget is capped at the time slice's cost limit.
     """
 
     __slots__ = ("_exceeded", "left", "limit")
@@ -52,14 +52,18 @@ class Meter:
         return self.limit - self.left
 
     def charge(self, units: float) -> None:
-        """Raise CostExceeded when the budget is spent, or TimeSliceExceeded in a time slice."""
+        """Deduct a cost from the budget.
+
+        When the budget is spent, this raises CostExceeded, or TimeSliceExceeded inside a time
+        slice.
+        """
         self.left -= units
         if self.left < 0:
             raise self._exceeded
 
 
 class State:
-    """One evaluation: the variables in scope, and the meter."""
+    """The state of one evaluation: the variables in scope and the cost meter."""
 
     __slots__ = ("charge", "scope")
 
@@ -82,7 +86,10 @@ class Program:
         return self.checked.result
 
     def evaluate(self, variables: Mapping[str, Any], meter: Meter | None = None) -> Any:
-        """Return the value. Raises EvaluationError, or CostExceeded if the budget is spent."""
+        """Evaluate the expression.
+
+        Raises EvaluationError, or CostExceeded if the budget is spent.
+        """
         state = State(dict(variables), meter or Meter())
         try:
             return self._run(state)
@@ -254,7 +261,7 @@ def _variable(name: str, steps: int) -> Eval:
 
 
 class Lazy:
-    """A variable that is evaluated, and charged, on first use."""
+    """A variable that is evaluated on first use. Its cost is charged at that time."""
 
     __slots__ = ("_program",)
 
@@ -322,7 +329,7 @@ def _conditional(test: Eval, chosen: Eval, other: Eval) -> Eval:
 
 
 def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
-    """Compile `or` or `orValue`, which evaluate their argument only if there is no value."""
+    """Compile `or` or `orValue`, which evaluate their argument only if the optional is empty."""
 
     def run(state: State) -> Any:
         found = target(state)
@@ -337,7 +344,7 @@ def _otherwise(function: str, target: Eval, other: Eval) -> Eval:
 
 
 class _Form:
-    """An overload with its argument tests."""
+    """A function overload, with the predicates that test its argument types at run time."""
 
     __slots__ = ("call", "cost", "tests")
 
@@ -351,7 +358,10 @@ class _Form:
 
 
 def _dispatch(forms: Sequence[_Form], args: Sequence[Eval]) -> Eval:
-    """Call the first overload that accepts the values. Its cost is charged before it runs."""
+    """Compile a call that runs the first overload that accepts the argument values.
+
+    The overload's cost is charged before it runs.
+    """
 
     def run(state: State) -> Any:
         values = [arg(state) for arg in args]

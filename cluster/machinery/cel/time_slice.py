@@ -1,7 +1,7 @@
 """An additional cost limit that keeps expressions from blocking the event loop.
 
-The server evaluates an expression within a `TimeSlice`. If it costs more than COST, it raises
-`TimeSliceExceeded` and is evaluated again in a thread with its full budget.
+The server first evaluates an expression inside a `TimeSlice`. An expression that costs more than
+COST raises `TimeSliceExceeded`, and is then evaluated again in a thread with its full budget.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _limited: ContextVar[bool] = ContextVar("limited", default=False)
 
 
 class TimeSliceExceeded(Exception):
-    """The expression costs more than COST. It has no result yet."""
+    """The expression is too expensive for the event loop and must be evaluated in a thread."""
 
 
 class TimeSlice:
@@ -29,5 +29,5 @@ class TimeSlice:
 
 
 def limited() -> bool:
-    """Whether this runs within a time slice."""
+    """Return whether the caller is running inside a `TimeSlice`."""
     return _limited.get()

@@ -95,7 +95,7 @@ _NULLABLE = {TIMESTAMP.name, DURATION.name, "optional_type", NULL.name}
 
 
 def substitute(what: Type, bindings: Mapping[str, Type]) -> Type:
-    """Replace the bound type parameters, and leave the others."""
+    """Replace the bound type parameters in a type. Unbound parameters are left unchanged."""
     if what.is_param:
         bound = bindings.get(what.name)
         return what if bound is None else bound

@@ -1,7 +1,8 @@
-"""Values at run time, and the equality and order that CEL gives them.
+"""CEL's runtime values, and their equality and ordering.
 
-int, double, string, bytes, bool, null, list and map are Python's own; an unsigned int is a
-`UInt`. A map with boolean keys holds `BoolKey`s, since in Python True is 1.
+int, double, string, bytes, bool, null, list and map use Python's built-in types, and an unsigned
+int is a `UInt`. Boolean map keys are wrapped in `BoolKey`, because Python treats True and 1 as the
+same key.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class TypeValue:
 
 @dataclass(frozen=True, slots=True)
 class OptionalValue:
-    """`optional.of(value)`, or `optional.none()` where it is not `present`."""
+    """An optional value: `optional.of(value)`, or `optional.none()` if `present` is false."""
 
     value: Any = None
     present: bool = False
@@ -66,23 +67,23 @@ NONE = OptionalValue()
 
 @dataclass(frozen=True, slots=True)
 class BoolKey:
-    """A boolean as the key of a map."""
+    """A boolean map key, wrapped so that it differs from the integers 0 and 1."""
 
     value: bool
 
 
 class Struct(dict[str, Any]):
-    """An object with declared fields: `type_name` is that of its type."""
+    """An object with declared fields. `type_name` is the name of its CEL type."""
 
     type_name = "object"
 
 
 class SetList(list[Any]):
-    """A list of x-kubernetes-list-type set: equal whatever the order; `+` is the union."""
+    """A list with `x-kubernetes-list-type: set`. Equality ignores order, and `+` is the union."""
 
 
 class MapList(list[Any]):
-    """A list of x-kubernetes-list-type map: items are identified by their keys."""
+    """A list with `x-kubernetes-list-type: map`, whose items are identified by their keys."""
 
     keys: tuple[str, ...] = ()
 
@@ -108,7 +109,7 @@ def to_key(value: Any) -> Any:
 
 
 def keys_of(value: dict[Any, Any]) -> Iterator[Any]:
-    """The keys of a CEL map, as CEL values."""
+    """Iterate over the keys of a CEL map as CEL values."""
     return (key.value if isinstance(key, BoolKey) else key for key in value)
 
 
@@ -132,7 +133,7 @@ _NAMES: dict[type, str] = {
 
 
 def type_name(value: Any) -> str:
-    """Return the name that `type(x)` gives."""
+    """Return the name of a value's CEL type, as `type(x)` reports it."""
     found = _NAMES.get(type(value))
     return found if found is not None else str(getattr(value, "type_name", "dyn"))
 
@@ -192,12 +193,18 @@ class Walk:
 
 
 def equal(a: Any, b: Any) -> bool:
-    """CEL's `==`. Numbers compare across types; other values of different types are unequal."""
+    """Implement CEL's `==`.
+
+    Numbers are compared across numeric types. Other values of different types are unequal.
+    """
     return Walk().equal(a, b)
 
 
 def compare(a: Any, b: Any) -> int:
-    """Return a negative, zero or positive number. Raises EvaluationError for unordered types."""
+    """Compare two values, and return a negative number, zero or a positive number.
+
+    Raises EvaluationError if their types have no ordering.
+    """
     if isinstance(a, Timestamp) and isinstance(b, Timestamp):
         return _sign(a.ns, b.ns)
     if isinstance(a, Duration) and isinstance(b, Duration):

@@ -24,7 +24,7 @@ MAX_ORJSON_TOKENS = 150_000
 
 
 def same(one: Any, other: Any) -> bool:
-    """Compare two values as JSON. Python's `==` takes `true` for 1."""
+    """Return whether two values are equal as JSON. Unlike with `==`, `true` differs from 1."""
     if one is other or one != other:
         return one is other
     try:
@@ -35,7 +35,10 @@ def same(one: Any, other: Any) -> bool:
 
 
 def tokens(text: bytes) -> int:
-    """Estimate the number of keys and values in JSON text. Strings can only add to the result."""
+    """Estimate the number of keys and values in JSON text.
+
+    Punctuation inside strings can make the estimate too high, but never too low.
+    """
     return len(text.translate(None, _NOT_TOKENS))
 
 
@@ -47,7 +50,7 @@ def loads(text: bytes) -> Any:
 
 
 def _loads_in_python(text: bytes) -> Any:
-    """Return the same result as orjson, ten times as slowly but without holding the GIL."""
+    """Decode JSON in pure Python. This is ten times slower than orjson but can release the GIL."""
     decoder: Any = python_decoder(
         parse_int=orjson.loads, parse_float=orjson.loads, parse_constant=orjson.loads
     )
@@ -64,7 +67,7 @@ def _loads_in_python(text: bytes) -> Any:
 
 
 def python_decoder(**hooks: Any) -> json.JSONDecoder:
-    """Return a decoder that runs as bytecode, so other threads can run in between."""
+    """Return a pure-Python JSON decoder, which lets other threads run while it decodes."""
     decoder: Any = json.JSONDecoder(**hooks)
     decoder.scan_once = json.scanner.py_make_scanner(decoder)  # type: ignore[attr-defined]
     return decoder  # type: ignore[no-any-return]
@@ -82,7 +85,7 @@ def decode(body: bytes) -> dict[str, Any]:
 
 
 def decode_any(body: bytes) -> Any:
-    """Any JSON value (a JSON patch is a list)."""
+    """Decode any JSON value, such as the list of a JSON patch. Raises BadRequest if invalid."""
     try:
         value = loads(body)
     except ValueError as error:
@@ -97,7 +100,7 @@ def _may_be_too_deep(text: bytes) -> bool:
 
 
 def escaped(text: bytes) -> bytes:
-    """Escape JSON text as Go does. Clients compare raw JSON fields as text."""
+    """Escape JSON text as Go does, because some clients compare raw JSON fields as text."""
     for character, escape in _ESCAPES:
         if character in text:
             text = text.replace(character, escape)
@@ -105,5 +108,5 @@ def escaped(text: bytes) -> bytes:
 
 
 def encode(obj: Any) -> bytes:
-    """Compact JSON in the order of the dict's keys."""
+    """Encode a value as compact JSON, preserving the order of keys."""
     return orjson.dumps(obj)

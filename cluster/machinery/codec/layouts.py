@@ -45,10 +45,10 @@ SCALARS = frozenset({"string", "bytes", "bool", "int32", "int64", "double"})
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """One field of a message, with its JSON name and wire type.
+    """One field of a protobuf message, with its JSON name and wire type.
 
     `keep_zero` says whether "", 0 and false are significant. Go encodes the zero value of every
-    non-pointer field, where it means unset. In a pointer field it was set explicitly.
+    non-pointer field, so there it means unset. In a pointer field, a zero value was set explicitly.
     """
 
     name: str
@@ -61,7 +61,7 @@ class Slot:
 
 @dataclass(frozen=True, slots=True)
 class MessageLayout:
-    """A message's slots by field number; inline ones come last when encoding."""
+    """The fields of a protobuf message, by field number. Inline fields are encoded last."""
 
     slots: dict[int, Slot]
 
@@ -78,7 +78,11 @@ def _keeps_zero(definition: schema.Definition, name: str, wire: str) -> bool:
 
 
 def _json_name(name: str, definition: schema.Definition) -> str | None:
-    """JSONSchemaProps writes `ref` as `$ref` and `xKubernetesListType` as a dashed name."""
+    """Find the JSON name of a protobuf field.
+
+    The names differ in JSONSchemaProps, where `ref` is `$ref` and `xKubernetesListType` is
+    `x-kubernetes-list-type`.
+    """
     dashed = re.sub(r"(?<=[a-z])(?=[A-Z])", "-", name).lower()
     return next((n for n in (name, f"${name}", dashed) if n in definition.fields), None)
 
@@ -108,7 +112,10 @@ def layout(type_name: str) -> MessageLayout:
 def _wire_only_slot(
     name: str, extra: schema.WireField, definition: schema.Definition
 ) -> Slot | None:
-    """Return None for fields that are newer than the schema. As upstream, they are skipped."""
+    """Return the slot for a protobuf field that has no number in the schema tables.
+
+    Returns None if the field is newer than the schema. As upstream, such fields are skipped.
+    """
     json_name = _json_name(name, definition)
     if json_name is not None:
         return Slot(json_name, extra.number, extra.wire, extra.label)

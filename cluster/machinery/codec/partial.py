@@ -1,7 +1,7 @@
-"""Encodes PartialObjectMetadata and its lists, which the schema tables lack, as protobuf.
+"""Encodes PartialObjectMetadata and PartialObjectMetadataList as protobuf.
 
-The field numbers are from apimachinery's `meta/v1/generated.proto` and
-`meta/v1beta1/generated.proto`.
+The schema tables do not include these types. The field numbers are from apimachinery's
+`meta/v1/generated.proto` and `meta/v1beta1/generated.proto`.
 """
 
 from __future__ import annotations

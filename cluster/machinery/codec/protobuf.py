@@ -62,7 +62,10 @@ def envelope(api_version: str, kind: str, message: bytes) -> bytes:
 def list_pieces(
     api_version: str, kind: str, metadata: dict[str, Any], items: Sequence[bytes]
 ) -> list[bytes]:
-    """Encode a list from the messages of its items, in pieces that the caller joins."""
+    """Encode a list from its already encoded items.
+
+    Returns pieces for the caller to concatenate.
+    """
     pieces = [b"", message_of({"metadata": metadata}, api_version, kind)]
     for item in items:
         pieces += _ITEM + wire.varint(len(item)), item
@@ -77,7 +80,7 @@ def _envelope_start(api_version: str, kind: str, message_bytes: int) -> bytes:
 
 
 def watch_frame(type_: str, enveloped: bytes) -> bytes:
-    """Encode a WatchEvent (type = 1, object = 2) after a 4-byte big-endian length.
+    """Encode a WatchEvent, prefixed with its length as a 4-byte big-endian integer.
 
     As with upstream's raw serializer, the event itself has no envelope.
     """
@@ -87,7 +90,7 @@ def watch_frame(type_: str, enveloped: bytes) -> bytes:
 
 
 def _open(body: bytes) -> tuple[str, str, bytes]:
-    """(apiVersion, kind, message) of a runtime.Unknown."""
+    """Unwrap a runtime.Unknown envelope, and return the apiVersion, kind and raw message."""
     if not body.startswith(MAGIC):
         raise BadRequest("provided data does not appear to be a protobuf message")
     parts: dict[int, bytes] = {}
@@ -102,7 +105,7 @@ def _open(body: bytes) -> tuple[str, str, bytes]:
 
 
 def decode_message(data: bytes, type_name: str, depth: int = 0) -> dict[str, Any]:
-    """The fields of a message of an API type."""
+    """Decode a protobuf message of an API type into a JSON object."""
     out: dict[str, Any] = {}
     _decode_into(out, data, layout(type_name), type_name, depth)
     return out
@@ -143,7 +146,7 @@ def _store(out: dict[str, Any], slot: Slot, kind: int, value: wire.Value, depth:
 
 
 def _counts(item: Any, slot: Slot) -> bool:
-    """Return whether to keep a value. Zeros of non-pointer fields are dropped."""
+    """Return whether to keep a decoded value. Zero values of non-pointer fields are dropped."""
     if item is None:
         return False
     if isinstance(item, dict | list) or item or slot.keep_zero:
@@ -224,7 +227,7 @@ def encode_message(obj: dict[str, Any], type_name: str) -> bytes:
 
 @cache
 def _message_encoder(type_name: str, embedded: str) -> _Encoder:
-    """Compile the encoder of a type, or of a message that is `embedded` in the type."""
+    """Build the encoder for an API type or, if `embedded` is set, for a message embedded in it."""
     message = inline_layout(type_name, embedded) if embedded else layout(type_name)
     owner = embedded if embedded and schema.find(embedded) else type_name
     slots = message.slots.values()

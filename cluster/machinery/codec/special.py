@@ -1,4 +1,4 @@
-"""Messages whose JSON form is not an object of their fields: times, quantities, durations."""
+"""Codecs for protobuf messages with a special JSON form, such as times and quantities."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECONDS_MIN, SECONDS_MAX = -62135596800, 253402300799
 
 
 def base64_text(data: bytes) -> str:
-    """Encode bytes for JSON."""
+    """Encode bytes as base64 text, as they appear in JSON."""
     return base64.b64encode(data).decode()
 
 

@@ -1,4 +1,4 @@
-"""Protobuf's wire format: varints, tags, and walking the fields of a message."""
+"""The protobuf wire format: varints, tags and iteration over the fields of a message."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int, Value]]:
-    """(field number, wire type, value) of each field, in order."""
+    """Yield (field number, wire type, value) for each field of a message, in order."""
     at, end = 0, len(data)
     while at < end:
         tag = data[at]
@@ -61,7 +61,7 @@ def _read_value(data: bytes, at: int, kind: int) -> tuple[Value, int]:
 
 
 def text(data: bytes) -> str:
-    """A string; BadRequest if it is not UTF-8."""
+    """Decode a string field. Raises BadRequest if it is not valid UTF-8."""
     try:
         return data.decode()
     except UnicodeDecodeError as error:
@@ -69,13 +69,13 @@ def text(data: bytes) -> str:
 
 
 def signed(value: int, bits: int = 64) -> int:
-    """The two's complement number in the low bits of a varint."""
+    """Interpret the low `bits` bits of a varint as a two's complement integer."""
     value &= (1 << bits) - 1
     return value - (1 << bits) if value >> (bits - 1) else value
 
 
 def double(bits: int) -> float:
-    """The IEEE 754 number of a fixed 64-bit field."""
+    """Interpret the bits of a fixed 64-bit field as an IEEE 754 double."""
     number: float = struct.unpack("<d", bits.to_bytes(8, "little"))[0]
     return number
 
@@ -94,20 +94,20 @@ def varint(value: int) -> bytes:
 
 
 def tag(number: int, kind: int) -> bytes:
-    """The key in front of a field."""
+    """Encode the tag that precedes a field, from its number and wire type."""
     return varint(number << 3 | kind)
 
 
 def delimited(number: int, data: bytes) -> bytes:
-    """A string, bytes or message field."""
+    """Encode a length-delimited field: a string, bytes or a message."""
     return tag(number, BYTES) + varint(len(data)) + data
 
 
 def number_field(number: int, value: int) -> bytes:
-    """An integer or boolean field."""
+    """Encode an integer or boolean field."""
     return tag(number, VARINT) + varint(value)
 
 
 def double_field(number: int, value: float) -> bytes:
-    """A double field."""
+    """Encode a double field."""
     return tag(number, FIXED64) + struct.pack("<d", value)

@@ -37,7 +37,7 @@ def decode(body: bytes) -> dict[str, Any]:
 
 
 def decode_all(body: bytes) -> list[Any]:
-    """Every document that is not empty."""
+    """Decode all non-empty documents of a YAML stream."""
     try:
         _check_limits(body)
         loaded = list(yaml.load_all(body, Loader=Loader))
@@ -82,9 +82,10 @@ def _repeated(keys: list[Any]) -> list[str]:
 
 
 def _check_limits(body: bytes) -> None:
-    """Refuse YAML that is too deep or expands too much, before any node is built.
+    """Reject YAML that is nested too deeply or whose aliases expand too much.
 
-    libyaml's composer recurses in C, so deep nesting would crash the process.
+    The check runs before any node is built, because libyaml's composer recurses in C and deep
+    nesting would crash the process.
     """
     if body.replace(b"\0", b"").count(b"%TAG") > MAX_TAG_DIRECTIVES:  # UTF-16 has zero bytes.
         raise BadRequest(f"the YAML has more than {MAX_TAG_DIRECTIVES} %TAG directives")
@@ -147,7 +148,7 @@ class _Expansion:
 
 
 def _json_keys(value: Any) -> Any:
-    """Keys become text, as in JSON: `1: x` is `"1": "x"`."""
+    """Convert all mapping keys to strings, as JSON requires: `1: x` becomes `"1": "x"`."""
     if isinstance(value, dict):
         return {_key(key): _json_keys(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -180,7 +181,8 @@ def _key(key: Any) -> str:
 def encode(obj: Any, *, sort_keys: bool = True) -> bytes:
     """Encode one YAML document.
 
-    `yaml.dump` would build a tree of nodes, and serialize and free it without releasing the GIL.
+    This avoids `yaml.dump`, which would hold the GIL while it serializes and frees a whole tree of
+    nodes.
     """
     text = io.StringIO()
     dumper = Dumper(text)

@@ -70,7 +70,7 @@ Loader.add_constructor(f"{_TAG}merge", lambda _loader, node: node.value)
 
 
 class Dumper(_BaseDumper):  # type: ignore[misc]
-    """Quotes every string that some YAML reader would take for another type."""
+    """A YAML dumper that quotes every string that a YAML parser might read as another type."""
 
 
 for _kind, (_firsts, _pattern) in _PLAIN.items():

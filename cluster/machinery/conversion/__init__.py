@@ -1,8 +1,8 @@
 """Converts built-in kinds between their API versions.
 
-Conversions are lossless. As upstream, a field that one version lacks is kept elsewhere, so an
-object can be read and written through either version. Custom resources are converted as their CRD
-specifies, not here.
+Conversions are lossless. As upstream, a field that one version lacks is preserved elsewhere in the
+object, so the object can be read and written through either version. This package does not convert
+custom resources.
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ _CONVERSIONS: dict[tuple[str, str, str], Callable[[Object], Object]] = {
 
 
 def convert(obj: Object, api_version: str) -> Object:
-    """Convert an object, or return it if it has that version. Raises KeyError if unsupported."""
+    """Convert an object to an API version. Raises KeyError if there is no such conversion.
+
+    An object that already has that version is returned unchanged.
+    """
     if obj["apiVersion"] == api_version:
         return obj
     return _CONVERSIONS[obj["kind"], obj["apiVersion"], api_version](obj)

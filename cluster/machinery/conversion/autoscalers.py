@@ -1,4 +1,7 @@
-"""Converts HorizontalPodAutoscalers. v1 has only CPU, and keeps other v2 fields in annotations."""
+"""Converts HorizontalPodAutoscalers between v1 and v2.
+
+v1 supports only a CPU target, so it keeps the other v2 fields in annotations.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _TYPES = ("Value", "AverageValue", "Utilization")
 
 
 def to_v1(obj: Object) -> Object:
-    """CPU utilization becomes a field of its own; everything else goes into annotations."""
+    """Convert to v1. CPU utilization has its own field, and other v2 fields go into annotations."""
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
     notes: dict[str, Any] = {}
     cpu, others = _split_cpu(spec.pop("metrics", None) or [], "target")
@@ -38,7 +41,7 @@ def to_v1(obj: Object) -> Object:
 
 
 def to_v2(obj: Object) -> Object:
-    """The annotations become fields again."""
+    """Convert to v2, restoring the fields that v1 keeps in annotations."""
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
     annotations = dict(obj["metadata"].get("annotations") or {})
     metrics = [_nested(m, "target", _SPEC_NAMES) for m in _note(annotations, METRICS)]
@@ -88,7 +91,7 @@ def _cpu_metric(part: Object) -> Object:
 
 
 def _split_cpu(metrics: list[Object], part: str) -> tuple[int | None, list[Object]]:
-    """The utilization of the first CPU metric, and all other metrics."""
+    """Split metrics into the first CPU utilization value and a list of all other metrics."""
     cpu, others = None, []
     for metric in metrics:
         resource = metric.get("resource") or {}
@@ -111,7 +114,7 @@ def _source(metric: Object) -> str:
 
 
 def _flat(metric: Object, part: str, names: tuple[str, ...]) -> Object:
-    """Convert a metric to v1, where the target or current values are next to its name."""
+    """Convert a metric to the v1 form, in which the target or current values are not nested."""
     name = _source(metric)
     inner = dict(metric.get(name) or {})
     values, identifier = inner.pop(part, None) or {}, inner.pop("metric", None) or {}

@@ -44,7 +44,7 @@ def stable_version(api_version: str) -> str:
 
 
 def to_stable(obj: Object) -> Object:
-    """Return the v1 form of an object in one of `VERSIONS`; any other object is returned as is."""
+    """Convert an object of a beta version to v1. Other objects are returned unchanged."""
     source = obj.get("apiVersion", "")
     return convert(obj, stable_version(source)) if source in VERSIONS else obj
 

@@ -1,4 +1,4 @@
-"""Events: core/v1 and events.k8s.io/v1 name the same fields differently."""
+"""Converts Events between core/v1 and events.k8s.io/v1, which differ only in their field names."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ CORE, NEW = "v1", "events.k8s.io/v1"
 
 
 def to_new(event: Object) -> Object:
-    """The events.k8s.io/v1 form."""
+    """Convert a core/v1 Event to events.k8s.io/v1."""
     return {_NEW_NAMES.get(k, k): v for k, v in event.items()} | {"apiVersion": NEW}
 
 
 def to_core(event: Object) -> Object:
-    """The core/v1 form."""
+    """Convert an events.k8s.io/v1 Event to core/v1."""
     found = {_CORE_NAMES.get(k, k): v for k, v in event.items()} | {"apiVersion": CORE}
     found.setdefault("involvedObject", {})
     return found

@@ -1,4 +1,4 @@
-"""Printing custom resources: additionalPrinterColumns, or the age where there are none."""
+"""The table columns of custom resources: their additionalPrinterColumns, or the age by default."""
 
 from __future__ import annotations
 

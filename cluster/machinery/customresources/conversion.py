@@ -1,4 +1,4 @@
-"""Builds and checks the ConversionReviews of conversion webhooks (pure)."""
+"""Builds ConversionReview requests for conversion webhooks, and checks the responses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class ConversionError(Exception):
 def review(
     objects: Sequence[Object], api_version: str, uid: str, versions: Sequence[str]
 ) -> Object:
-    """The request, in the first version of ConversionReview that both sides know."""
+    """Build a ConversionReview request, in the first version that both sides support."""
     known = next((v for v in versions if v in ("v1", "v1beta1")), "v1")
     request = {"uid": uid, "desiredAPIVersion": api_version, "objects": list(objects)}
     return {"kind": "ConversionReview", "apiVersion": f"{GROUP}/{known}", "request": request}
@@ -51,7 +51,10 @@ def converted(answer: Object, asked: Object) -> list[Object]:
 
 
 def _checked(new: Any, old: Object, api_version: str, at: int) -> Object:
-    """Check a converted object. Of the metadata, only labels and annotations may change."""
+    """Check an object that a webhook converted.
+
+    Labels and annotations are the only metadata that the webhook may change.
+    """
     place = f"returned invalid converted object at index {at}"
     if not isinstance(new, dict):
         raise ConversionError(f"{place}: not an object")

@@ -28,7 +28,7 @@ def is_terminating(crd: Object) -> bool:
 
 
 def storage_version(crd: Object) -> str:
-    """The name of the version that objects are stored in."""
+    """Return the name of a CRD's storage version."""
     return next(str(v["name"]) for v in crd["spec"]["versions"] if v.get("storage"))
 
 
@@ -39,7 +39,10 @@ def served(crd: Object) -> Iterator[Object]:
 
 
 def version_order(name: str) -> tuple[int, int, int, str]:
-    """Sorts GA before beta before alpha, newer before older, and other names last."""
+    """Return a sort key for API version names.
+
+    GA sorts before beta and alpha, newer versions before older ones, and nonstandard names last.
+    """
     match = _KUBE_VERSION.fullmatch(name)
     if match is None:
         return 1, 0, 0, name
@@ -48,13 +51,13 @@ def version_order(name: str) -> tuple[int, int, int, str]:
 
 
 def subresources(version: Object) -> Object:
-    """Return a version's `status` and `scale` subresources. An empty object enables one."""
+    """Return the settings of a CRD version's enabled `status` and `scale` subresources."""
     found = version.get("subresources") or {}
     return {name: found[name] for name in ("status", "scale") if found.get(name) is not None}
 
 
 def resource(crd: Object, version: Object) -> Resource:
-    """One version of a definition as a resource, under the names that were accepted."""
+    """Build the Resource for one version of a CRD, using the CRD's accepted names."""
     group, names = crd["spec"]["group"], (crd.get("status") or {}).get("acceptedNames") or {}
     wanted = subresources(version)
     below = []
@@ -79,7 +82,7 @@ def resource(crd: Object, version: Object) -> Resource:
 
 
 def deprecation(crd: Object, version: Object) -> str:
-    """The warning of a deprecated version, or ""."""
+    """Return the deprecation warning for a CRD version, or "" if it is not deprecated."""
     if not version.get("deprecated"):
         return ""
     names = crd["spec"]["names"]
@@ -88,6 +91,6 @@ def deprecation(crd: Object, version: Object) -> str:
 
 
 def schema_of(version: Object) -> Object:
-    """The `openAPIV3Schema` of a version; {} if it has none."""
+    """Return the `openAPIV3Schema` of a CRD version, or {} if it has none."""
     found: Object = (version.get("schema") or {}).get("openAPIV3Schema") or {}
     return found

@@ -1,4 +1,4 @@
-"""Validates users' input files against a CRD, as the API server would (pure)."""
+"""Validates users' input files against a CRD, as the API server would."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ class Documents:
         self._kind, self._rules = CustomKind(structural), Rules(structural)
 
     def read(self, given: Object) -> Object:
-        """Return a copy with defaults. Raises ValueError listing all problems."""
+        """Validate a document and return a copy with defaults.
+
+        Raises ValueError with all problems.
+        """
         found = copy.deepcopy(given)
         version, kind = self._head
         check_kind(found, kind, [version])

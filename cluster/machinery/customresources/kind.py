@@ -1,4 +1,4 @@
-"""Bodies of custom resources: checked, pruned and defaulted by their structural schema."""
+"""Checks, prunes and defaults custom resources according to their structural schema."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CHEAP_GROWTH = 200_000
 
 
 class CustomKind:
-    """One version of a definition."""
+    """The schema operations for the objects of one CRD version."""
 
     merge_type = ""
     """Empty, because strategic merge patches need a built-in type."""
@@ -30,7 +30,10 @@ class CustomKind:
         return sites * self.structural.growth > CHEAP_GROWTH
 
     def check_types(self, obj: Object) -> list[str]:
-        """Only the metadata has Go types; the rest is validated by the schema."""
+        """Check the field types of the metadata.
+
+        All other fields are validated by the CRD's schema.
+        """
         metadata = obj.get("metadata")
         if metadata is None:
             return []
@@ -60,7 +63,7 @@ class CustomKind:
             defaulting.drop_nulls(obj, self.structural, typed=not applied)
 
     def read(self, obj: Object) -> None:
-        """Prune and default an object from the store, which an older schema may have accepted."""
+        """Prune and default an object read from the store, which may predate the current schema."""
         pruning.prune(obj, self.structural)
         with contextlib.suppress(TooLarge):  # The object must stay readable and deletable.
             self.default(obj)

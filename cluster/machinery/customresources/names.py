@@ -17,7 +17,7 @@ APPROVED_CONDITION = "KubernetesAPIApprovalPolicyConformant"
 
 
 def decide(crd: Object, others: Iterable[Object], now_s: float) -> Object:
-    """The status that the definition should have now; `others` are all other definitions."""
+    """Compute a CRD's status, including its accepted names. `others` lists all other CRDs."""
     changed = {**crd, "status": _copied_status(crd)}
     rivals = [o for o in others if o["spec"]["group"] == crd["spec"]["group"]]
     accepted, conflict = _accepted(crd, rivals)
@@ -52,7 +52,7 @@ def _taken(rivals: Sequence[Object]) -> tuple[set[str], set[str]]:
 
 
 def _accepted(crd: Object, rivals: Sequence[Object]) -> tuple[Object, tuple[str, str]]:
-    """Return the accepted names and the (reason, message) of a conflict, which may be empty."""
+    """Return a CRD's accepted names, and the reason and message of a name conflict, if any."""
     resources, kinds = _taken(rivals)
     wanted = crd["spec"]["names"]
     accepted = dict((crd.get("status") or {}).get("acceptedNames") or {})
@@ -90,7 +90,7 @@ def _names_condition(conflict: tuple[str, str]) -> Object:
 
 
 def _established(crd: Object, conflict: tuple[str, str]) -> Object | None:
-    """Return the new Established condition. Once true, it never changes."""
+    """Return a CRD's new Established condition, or None if the CRD is already established."""
     if meta.condition_is(crd, ESTABLISHED):
         return None
     accepted = not conflict[0]
@@ -105,12 +105,12 @@ def _established(crd: Object, conflict: tuple[str, str]) -> Object | None:
 
 
 def is_protected(group: str) -> bool:
-    """Groups of the Kubernetes project itself (KEP-1111)."""
+    """Return whether an API group is reserved for the Kubernetes project (KEP-1111)."""
     return any(group == g or group.endswith(f".{g}") for g in ("k8s.io", "kubernetes.io"))
 
 
 def approval(crd: Object) -> Object | None:
-    """The condition of definitions in protected groups; None for others."""
+    """Return the API approval condition of a CRD in a protected group, or None for other CRDs."""
     if not is_protected(crd["spec"]["group"]):
         return None
     note = (crd["metadata"].get("annotations") or {}).get(APPROVAL, "")

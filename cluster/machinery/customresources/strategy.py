@@ -39,7 +39,10 @@ class CustomStrategy(Strategy):
         return {name: _text(at(obj, path)) for name, path in self._selectable.items()}
 
     def observed(self, obj: Object) -> Any:
-        """Return everything except the metadata and, if it is a subresource, the status."""
+        """Return the fields whose change increments the generation.
+
+        These are all fields except the metadata and, if it is a subresource, the status.
+        """
         apart = {"metadata", "status"} if self.has_status else {"metadata"}
         return {name: value for name, value in obj.items() if name not in apart}
 
@@ -55,7 +58,7 @@ class CustomStrategy(Strategy):
                 defaulting.apply(obj, self._structural)
 
     def prepare_status(self, new: Object, old: Object) -> None:
-        """A write to `/status` changes nothing else, not even labels."""
+        """Prepare a write to `/status`. All other changes are discarded, even to labels."""
         for part in {*new, *old} - {"status", "metadata"}:
             keep(new, old, part)
         managed = new["metadata"].get("managedFields")
@@ -84,7 +87,7 @@ class CustomStrategy(Strategy):
         self._rules.validate(new, old, errors)
 
     def _validate_scale(self, obj: Object, errors: ErrorList) -> None:
-        """Check that the fields behind `/scale` fit into a Scale."""
+        """Check that the fields that `/scale` exposes have valid values for a Scale."""
         for name, path in self._scale.items():
             value = at(obj, tuple(path.lstrip(".").split(".")))
             if value is None:

@@ -1,4 +1,4 @@
-"""The rules of a CustomResourceDefinition itself (apiextensions' validation.go)."""
+"""Validates CustomResourceDefinitions, following apiextensions' validation.go."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def validate(crd: Object, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Forbid changes to the group and, once objects may exist, to scope, kind and plural."""
+    """Forbid changes to a CRD's group and, once it is established, its scope, kind and plural."""
     _immutable(new, old, ("spec", "group"), errors)
     if definition.is_established(old):
         for path in (("spec", "scope"), ("spec", "names", "kind"), ("spec", "names", "plural")):
@@ -183,7 +183,10 @@ def _warning(version: Object, path: str, errors: ErrorList) -> None:
 
 
 def _schemas(versions: list[Object], errors: ErrorList) -> None:
-    """Validate the schemas. As upstream, a schema that all versions share has a top-level path."""
+    """Validate the schemas of a CRD's versions.
+
+    As upstream, errors in a schema that all versions share are reported under a top-level path.
+    """
     found = [(version.get("schema") or {}).get("openAPIV3Schema") for version in versions]
     statuses = ["status" in definition.subresources(version) for version in versions]
     if found and found[0] is not None and all(each == found[0] for each in found):
@@ -209,7 +212,7 @@ def _root_with_status(raw: Object, path: str, errors: ErrorList) -> None:
 
 
 def schema_rules(raw: Mapping[str, Any], path: str, errors: ErrorList) -> None:
-    """Validate a schema. The later checks run only if it is structural."""
+    """Validate a schema. Its defaults and CEL rules are checked only if it is structural."""
     before = len(errors)
     rules.check(raw, path, errors)
     if len(errors) == before:
@@ -220,7 +223,10 @@ def schema_rules(raw: Mapping[str, Any], path: str, errors: ErrorList) -> None:
 
 def _parts(version: Object, versions: list[Object], path: str, errors: ErrorList) -> None:
     def path_of(name: str) -> str:
-        """Upstream reports a part that all versions share as if it were a field of the spec."""
+        """Return a field's error path.
+
+        As upstream, a field shared by all versions is under `spec`.
+        """
         is_shared = all(each.get(name) == version.get(name) for each in versions)
         return f"{'spec' if is_shared else path}.{name}"
 

@@ -1,6 +1,6 @@
 """Applies upstream's defaults to objects.
 
-The defaults of pod specs are here. Those of each kind are in its module in
+This package has the defaults of pod specs. Each kind's own defaults are in its module in
 `cluster.machinery.builtin`. The API server sets values that depend on the cluster (addresses,
 service accounts, limit ranges) or on the request (names, UIDs, times).
 """

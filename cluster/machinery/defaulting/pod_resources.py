@@ -37,7 +37,10 @@ def _of_pods(amounts: Object) -> Object:
 
 
 def together(spec: Object, part: str) -> dict[str, str]:
-    """Return the containers' totals, in binary notation if any container uses it."""
+    """Return the containers' total requests or limits.
+
+    A total uses binary notation if any container does.
+    """
     binary: set[str] = set()
 
     def own(container: Object) -> Amounts:

@@ -36,7 +36,7 @@ _IMAGE = re.compile(
 
 
 def apply_template(template: Object) -> None:
-    """Apply defaults to a pod template. Its metadata has none."""
+    """Apply the defaults to a pod template's spec."""
     apply_spec(part(template, "spec"))
 
 
@@ -65,7 +65,11 @@ def _account(spec: Object) -> None:
 
 @lru_cache(maxsize=1024)
 def pull_policy(image: str) -> str:
-    """Return Always for the tag `latest` and for images without a tag or digest."""
+    """Return an image's default pull policy.
+
+    It is Always if the tag is `latest` or the image has neither a tag nor a digest, and
+    IfNotPresent otherwise.
+    """
     name = _IMAGE.fullmatch(image)
     tag = name["tag"] or ("" if name["digest"] else "latest") if name else ""
     return "Always" if tag == "latest" else "IfNotPresent"

@@ -8,19 +8,19 @@ Object = dict[str, Any]
 
 
 def default(obj: Object, name: str, value: Any) -> None:
-    """Default a pointer or string field. Null and "" count as unset; 0 and false do not."""
+    """Set a field to its default if it is null or "". The values 0 and false are kept."""
     if obj.get(name) in (None, ""):
         obj[name] = value
 
 
 def default_unset(obj: Object, name: str, value: Any) -> None:
-    """Default a pointer to a string. An explicit "" is kept, so that validation rejects it."""
+    """Set a field to its default if it is null. An explicit "" is kept for validation to reject."""
     if obj.get(name) is None:
         obj[name] = value
 
 
 def default_zero(obj: Object, name: str, value: Any) -> None:
-    """Default a non-pointer number, for which 0 also counts as unset."""
+    """Set a numeric field to its default if it is null or 0."""
     if not obj.get(name):
         obj[name] = value
 

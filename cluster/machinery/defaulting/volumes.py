@@ -1,4 +1,4 @@
-"""Defaults of the sources that volumes of pods and persistent volumes have in common."""
+"""Defaults for the volume sources that pod volumes and PersistentVolumes have in common."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Converts the schemas of custom resources for OpenAPI documents.
 
-OpenAPI v3 takes structural schemas almost unchanged. OpenAPI v2 has no nullable, no logical
-junctors and no union types, and kubectl rejects fields that a schema's properties do not list. Like
-upstream's `controller/openapi/builder`, we leave open whatever v2 cannot express.
+OpenAPI v3 accepts structural schemas almost unchanged. OpenAPI v2 has no `nullable`, logical
+junctors or union types, and kubectl rejects fields that a schema's properties do not list. As in
+upstream's `controller/openapi/builder`, any part that v2 cannot express is left unconstrained.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _EITHER = [{"type": "integer"}, {"type": "string"}]
 
 @dataclass(frozen=True, slots=True)
 class CustomSchema:
-    """A version of a definition and its `openAPIV3Schema`."""
+    """One version of a CRD, with its `openAPIV3Schema`."""
 
     resource: Resource
     raw: Mapping[str, Any]

@@ -1,8 +1,8 @@
-"""The protobuf form of an OpenAPI v2 document, which is the only v2 that kubectl asks for.
+"""Encodes an OpenAPI v2 document as protobuf, the only v2 format that kubectl requests.
 
-Media type `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`. Each `_Message` lists the
-field numbers of one message of that schema (openapi.v2 of google/gnostic, OpenAPIv2.proto), for the
-parts that our documents have.
+The media type is `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`. Each `_Message`
+lists the field numbers of one message in google/gnostic's OpenAPIv2.proto. Only the fields that
+raykube's documents use are included.
 """
 
 from __future__ import annotations
@@ -19,12 +19,15 @@ Encoder = Callable[[Any], bytes]
 
 
 def encode(document: dict[str, Any]) -> bytes:
-    """The whole document as an `openapi.v2.Document`."""
+    """Encode an OpenAPI v2 document as an `openapi.v2.Document` message."""
     return _message(document, _DOCUMENT)
 
 
 def _message(value: Mapping[str, Any], fields: Mapping[str, tuple[int, Encoder]]) -> bytes:
-    """Encode the keys that `fields` knows; vendor extensions go where `x-` says."""
+    """Encode a JSON object as a message, using the field numbers in `fields`.
+
+    Vendor extensions use the entry for `x-`. Any other unknown key raises ValueError.
+    """
     parts = []
     for key, item in value.items():
         number, encoder = fields.get(key) or fields.get(key[:2], (0, _text))
@@ -83,7 +86,7 @@ def _operation(value: Any) -> bytes:
 
 
 def _parameter(value: Any) -> bytes:
-    """ParametersItem > Parameter > BodyParameter or NonBodyParameter > query or path."""
+    """Encode a body, query or path parameter as a gnostic ParametersItem message."""
     if value["in"] == "body":
         return delimited(1, delimited(1, _message(value, _BODY_PARAMETER)))
     number, fields = (3, _QUERY_PARAMETER) if value["in"] == "query" else (4, _PATH_PARAMETER)
@@ -91,7 +94,7 @@ def _parameter(value: Any) -> bytes:
 
 
 def _responses(value: Any) -> bytes:
-    """NamedResponseValue > ResponseValue > Response."""
+    """Encode an operation's responses as gnostic NamedResponseValue messages."""
     return b"".join(
         delimited(1, _named(code, delimited(1, _message(each, _RESPONSE))))
         for code, each in value.items()

@@ -118,7 +118,7 @@ def _renaming(document: Document, renamed: Mapping[str, str]) -> Document:
 
 
 def _mapped(value: Any, change: Callable[[str], str]) -> Any:
-    """The value with every `$ref` changed."""
+    """Return a copy of a JSON value with `change` applied to every `$ref`."""
     if isinstance(value, dict):
         return {
             k: change(v) if k == "$ref" and isinstance(v, str) else _mapped(v, change)

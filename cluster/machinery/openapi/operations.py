@@ -66,8 +66,8 @@ PARAMETER_TEXTS = {
 class Operation:
     """One verb on one path.
 
-    `sends` and `answers` are the (apiVersion, kind) of the request and the response, or None.
-    `codes` are the success codes with their descriptions.
+    `sends` and `answers` are the (apiVersion, kind) of the request body and the response body, or
+    None. `codes` lists the success status codes with their descriptions.
     """
 
     path: str
@@ -122,7 +122,7 @@ NO_SCHEMA = ("ExecOptions", "AttachOptions", "PortForwardOptions", "ProxyOptions
 
 
 def operations(resources: Sequence[Resource]) -> Iterator[Operation]:
-    """Every operation on these resources and their subresources."""
+    """Yield every operation on these resources and their subresources."""
     for resource in resources:
         target = (resource.group, resource.version, resource.kind)
         for verb in resource.verbs:
@@ -194,7 +194,7 @@ def patch_types(operation: Operation, custom: Container[tuple[str, str]]) -> tup
 
 
 def path_of(resource: Resource, on_item: bool, subresource: str = "", across: bool = False) -> str:
-    """`/apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale`, or a part of it."""
+    """Build a path template such as `/apis/apps/v1/namespaces/{namespace}/deployments/{name}`."""
     root = f"/apis/{resource.api_version}" if resource.group else f"/api/{resource.version}"
     parts = [root]
     if resource.namespaced and not across:

@@ -1,4 +1,4 @@
-"""Schemas of types, with the markers that kubectl merges by; shared by both versions."""
+"""Builds the OpenAPI v2 and v3 schemas of built-in types, including kubectl's merge markers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Describe = Callable[[str], TypeDescription]
 
 
 def public_name(type_name: str) -> str:
-    """`k8s.io.api.core.v1.Pod` -> `io.k8s.api.core.v1.Pod`, the name in OpenAPI documents."""
+    """Convert a type name to its OpenAPI name: `k8s.io.api...` becomes `io.k8s.api...`."""
     return type_name.replace("k8s.io.", "io.k8s.", 1)
 
 
@@ -46,7 +46,7 @@ def reachable(roots: Iterable[str]) -> list[str]:
 def of_type(
     type_name: str, reference: Reference, describe: Describe | None = None
 ) -> dict[str, Any]:
-    """The schema of one definition."""
+    """Build the OpenAPI schema of a type."""
     found = schema.definition(type_name)
     told = describe(type_name) if describe else None
     document: dict[str, Any] = {"description": told.text} if told and told.text else {}
@@ -78,7 +78,7 @@ def gvk(group: str, version: str, kind: str) -> dict[str, str]:
 
 
 def of_field(field: schema.Field, reference: Reference) -> dict[str, Any]:
-    """The schema of a field: its type, and how lists and maps of it merge."""
+    """Build the OpenAPI schema of a field, including the merge strategy of a list or map."""
     element = _element(field.element, reference)
     if field.enum:
         element["enum"] = list(field.enum)
@@ -105,7 +105,7 @@ def _element(type_name: str, reference: Reference) -> dict[str, Any]:
 
 
 def _nested(type_name: str, reference: Reference) -> dict[str, Any]:
-    """A list of lists or a map of lists, or a scalar."""
+    """Build the schema of a scalar, or of a list or map that is nested in another list or map."""
     if type_name.startswith("[]"):
         return {"type": "array", "items": _element(type_name[2:], reference)}
     if type_name.startswith("{}"):

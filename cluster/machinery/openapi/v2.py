@@ -1,4 +1,4 @@
-"""OpenAPI v2 (swagger): one document for everything, for kubectl before 1.27 and old clients."""
+"""Builds the single OpenAPI v2 (Swagger) document, for kubectl before 1.27."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def document(
     schemas_of_custom: Sequence[CustomSchema] = (),
     describe: schemas.Describe | None = None,
 ) -> dict[str, Any]:
-    """The document of all the resources given."""
+    """Build the OpenAPI v2 document for the given resources."""
     build = partial(_operation, named=custom.names(schemas_of_custom))
     paths, names = operations.render(resources, _path_parameters, build)
     own = custom.definitions(schemas_of_custom, _reference, version_2=True)

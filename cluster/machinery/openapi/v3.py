@@ -1,4 +1,4 @@
-"""OpenAPI v3: one document per group version, as kubectl 1.27 and later request."""
+"""Builds the OpenAPI v3 documents, one per group version, which kubectl 1.27 and later use."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.resources import Resource
 
 
 def paths_by_group_version(resources: Sequence[Resource]) -> dict[str, list[Resource]]:
-    """The index's keys, `api/v1` and `apis/apps/v1`, with the resources under each."""
+    """Group resources by their key in the OpenAPI v3 index, such as `api/v1` or `apis/apps/v1`."""
     groups: dict[str, list[Resource]] = {}
     for resource in resources:
         root = f"apis/{resource.api_version}" if resource.group else f"api/{resource.version}"
@@ -27,7 +27,7 @@ def document(
     schemas_of_custom: Sequence[CustomSchema] = (),
     describe: schemas.Describe | None = None,
 ) -> dict[str, Any]:
-    """The document of resources that share a group and version."""
+    """Build the OpenAPI v3 document for the resources of one group version."""
     build = partial(_operation, named=custom.names(schemas_of_custom))
     paths, names = operations.render(resources, _path_parameters, build)
     own = custom.definitions(schemas_of_custom, _reference)

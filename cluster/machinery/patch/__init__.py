@@ -12,5 +12,5 @@ from cluster.machinery.codec import json_codec
 
 
 def copied(value: Any) -> Any:
-    """A deep copy of a JSON value (several times as fast as copy.deepcopy)."""
+    """Return a deep copy of a JSON value, several times faster than `copy.deepcopy`."""
     return json_codec.loads(json_codec.encode(value))

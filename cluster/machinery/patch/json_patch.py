@@ -1,7 +1,8 @@
-"""JSON patch, RFC 6902, over JSON pointers, RFC 6901.
+"""JSON Patch (RFC 6902) and JSON Pointer (RFC 6901).
 
-An object's member that is missing counts as null, as in kube-apiserver: `replace` makes it, and
-`test` finds null there. Negative indices count from the end. Controllers rely on both.
+Controllers rely on two deviations that kube-apiserver also has. First, a missing object member
+counts as null, so `replace` creates it and `test` finds null there. Second, negative indexes count
+from the end of a list.
 """
 
 from __future__ import annotations
@@ -141,7 +142,7 @@ def _missing(step: str) -> PatchError:
 
 
 def _key(parent: Any, step: str) -> Any:
-    """The index or key of an existing child."""
+    """Return the index or key that a pointer segment names. Raises PatchError if it is missing."""
     if isinstance(parent, list):
         return _index(step, len(parent))
     if not isinstance(parent, dict) or step not in parent:
@@ -156,7 +157,7 @@ def _index(step: str, size: int) -> int:
 
 
 def _same(one: Any, other: Any) -> bool:
-    """Equality of JSON: true is not 1, 1 is 1.0."""
+    """Return whether two JSON values are equal. `true` differs from 1, but 1 equals 1.0."""
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, dict) and isinstance(other, dict):

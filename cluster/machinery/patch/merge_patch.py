@@ -8,7 +8,7 @@ from cluster.machinery.patch import copied
 
 
 def apply(doc: Any, patch: Any) -> Any:
-    """The document with the patch merged in: maps merge, null deletes, all else replaces."""
+    """Apply a merge patch: maps are merged, null deletes a key, and other values are replaced."""
     return _merge(copied(doc), copied(patch))
 
 

@@ -1,7 +1,7 @@
-"""Strategic merge patch: a merge that knows which lists are maps by a key.
+"""Strategic merge patch, which merges the items of certain lists by a key field.
 
-Directives: `$patch: replace|delete|merge`, `$retainKeys`, `$setElementOrder/LIST` and
-`$deleteFromPrimitiveList/LIST`. Merge keys and strategies come from the schema tables.
+The supported directives are `$patch: replace|delete|merge`, `$retainKeys`, `$setElementOrder/LIST`
+and `$deleteFromPrimitiveList/LIST`. Merge keys and strategies come from the schema tables.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def _merge_map(original: dict[str, Any], patch: dict[str, Any], type_name: str) 
 
 
 def _take_prefixed(patch: dict[str, Any], prefix: str) -> dict[str, list[Any]]:
-    """Remove the keys `prefix`NAME from the patch, and return their lists by NAME."""
+    """Remove the directives with this prefix from the patch, and return them by field name."""
     found = {}
     for key in [key for key in patch if key.startswith(prefix)]:
         value = patch.pop(key)
@@ -82,7 +82,7 @@ def _retain_keys(original: dict[str, Any], patch: dict[str, Any]) -> None:
 
 
 def _delete_from_primitive_lists(original: dict[str, Any], patch: dict[str, Any]) -> set[str]:
-    """Apply the deletions, and return the names of the lists."""
+    """Apply the `$deleteFromPrimitiveList` directives, and return the affected field names."""
     deletions = _take_prefixed(patch, DELETE_FROM)
     for name, gone in deletions.items():
         if isinstance(original.get(name), list):
@@ -193,7 +193,11 @@ def _key(item: dict[str, Any], field: schema.Field) -> Any:
 def _split_directives(
     patch: list[Any], field: schema.Field
 ) -> tuple[list[dict[str, Any]], list[Any], bool]:
-    """(plain items, keys of the deleted, whether the list is replaced)."""
+    """Separate the directives in a patch list from its ordinary items.
+
+    Returns the ordinary items, the merge keys of the items to delete, and whether the whole list is
+    replaced.
+    """
     plain: list[dict[str, Any]] = []
     gone: list[Any] = []
     replace = False
@@ -264,7 +268,7 @@ def interleave(
 
 
 def _before(live: dict[Any, int], one: Any, other: Any) -> bool:
-    """Whether both are on the server and `one` comes first there."""
+    """Return whether both items are in the live list and `one` precedes `other`."""
     return one in live and other in live and live[one] < live[other]
 
 

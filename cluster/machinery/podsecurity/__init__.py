@@ -1,6 +1,6 @@
-"""The Pod Security Standards of Kubernetes 1.36 (pure).
+"""The Pod Security Standards of Kubernetes 1.36.
 
-`baseline` and `restricted` contain the checks. `evaluation` selects those of a level and version
+`baseline` and `restricted` contain the checks. `evaluation` runs the checks of a level and version,
 and formats the violations. `policy` reads a namespace's labels.
 """
 

@@ -1,4 +1,7 @@
-"""The checks of the baseline level, in upstream's order: each gives its detail or ""."""
+"""The checks of the baseline level, in upstream's order.
+
+Each check returns the details of a violation, or "" if the pod passes.
+"""
 
 from __future__ import annotations
 

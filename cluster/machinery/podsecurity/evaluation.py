@@ -13,7 +13,11 @@ from cluster.machinery.podsecurity.policy import Level
 
 @dataclass(frozen=True)
 class Check:
-    """A check that applies from minor version `since` until a stricter one has `replaced` it."""
+    """A Pod Security check and the Kubernetes versions to which it applies.
+
+    It applies from minor version `since`. From minor version `replaced`, a stricter check of the
+    restricted level supersedes it.
+    """
 
     reason: str
     run: Callable[[Pod], str]
@@ -47,7 +51,7 @@ RESTRICTED = (
 
 
 def violations(metadata: Object, spec: Object, level: Level) -> str:
-    """`reason (detail), ...` of everything that the level forbids; "" if nothing is."""
+    """Return a pod's violations of a level as `reason (detail), ...`, or "" if there are none."""
     if level.name == "privileged":
         return ""
     pod = Pod(metadata, spec, level.version)

@@ -21,12 +21,12 @@ class Pod:
 
     @property
     def windows(self) -> bool:
-        """Whether the Linux-only checks are skipped, which they are for Windows since 1.25."""
+        """Whether to skip the Linux-only checks. Since 1.25, they do not apply to Windows pods."""
         return self.version >= (1, 25) and (self.spec.get("os") or {}).get("name") == "windows"
 
     @property
     def own_users(self) -> bool:
-        """Whether the pod has a user namespace, in which it may run as root since 1.35."""
+        """Whether the pod has a user namespace. Since 1.35, such a pod may run as root."""
         return self.version >= (1, 35) and self.spec.get("hostUsers") is False
 
     def containers(self) -> Iterator[Object]:
@@ -34,7 +34,9 @@ class Pod:
             yield from self.spec.get(part) or ()
 
     def those(self, wrong: Callable[[Mapping[str, Any]], bool]) -> list[str]:
-        """The names of the containers whose securityContext is wrong."""
+        """Return the names of the containers whose securityContext matches the predicate
+        `wrong`.
+        """
         return [c["name"] for c in self.containers() if wrong(c.get("securityContext") or {})]
 
 
@@ -43,12 +45,15 @@ def quoted(names: Iterable[object]) -> str:
 
 
 def plural(word: str, names: list[str]) -> str:
-    """`container "a"`, `containers "a", "b"`."""
+    """Format a noun with quoted names, such as `container "a"` or `containers "a", "b"`."""
     return f"{word}{'s' if len(names) > 1 else ''} {quoted(names)}"
 
 
 def sentences(pod_too: bool, names: list[str], rest: str) -> str:
-    """Return `pod and container "a" REST`, or an empty string if neither is affected."""
+    """Format a violation as `pod and container "a"` followed by `rest`.
+
+    Returns "" if neither the pod nor any container is affected.
+    """
     who = ["pod"] if pod_too else []
     if names:
         who.append(plural("container", names))

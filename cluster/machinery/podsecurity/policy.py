@@ -1,4 +1,4 @@
-"""A namespace's labels `pod-security.kubernetes.io/{enforce,audit,warn}[-version]`."""
+"""Parses the namespace labels `pod-security.kubernetes.io/{enforce,audit,warn}[-version]`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _VERSION = re.compile(r"v1\.(0|[1-9][0-9]*)")
 
 @dataclass(frozen=True, slots=True)
 class Level:
-    """`version`: (1, minor), or LATEST."""
+    """A Pod Security level at a Kubernetes version. `version` is (1, minor) or LATEST."""
 
     name: str
     version: tuple[int, int] = LATEST
@@ -34,7 +34,7 @@ class Policy:
 
 
 def read(labels: Mapping[str, str], defaults: Mapping[str, str]) -> Policy:
-    """Read the policy. An invalid `enforce` label means restricted.
+    """Read a namespace's policy from its labels. An invalid `enforce` level means restricted.
 
     `defaults` is keyed by label name without the prefix.
     """

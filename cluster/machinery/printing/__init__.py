@@ -43,8 +43,8 @@ def table(
 ) -> dict[str, Any]:
     """Build a Table. `include_object` is None, Metadata or Object, and applies to each row.
 
-    `columns_included=False` omits the column definitions, which only the first event of a watch
-    has. `found` overrides the printer, for kinds that are not built in.
+    Set `columns_included` to false to omit the column definitions, which a watch sends only in its
+    first event. Pass a printer as `found` for kinds that are not built in.
     """
     found = found or printer(resource)
     rows = [_row(found, obj, now_s, include_object, api_version) for obj in objects]

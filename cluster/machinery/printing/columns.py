@@ -15,7 +15,7 @@ UNSET = "<unset>"
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """`wide` columns have priority 1: shown with `-o wide` only."""
+    """A table column. A `wide` column has priority 1 and is shown only with `-o wide`."""
 
     name: str
     type: str = "string"
@@ -39,19 +39,19 @@ AGE = Column("Age")
 
 @dataclass(frozen=True, slots=True)
 class Printer:
-    """`row(obj, now_s)` gives a cell for each column, wide ones included."""
+    """The table columns of a kind. `row(obj, now_s)` returns a cell for every column."""
 
     columns: tuple[Column, ...]
     row: Row
 
 
 def labels(selector: Mapping[str, str] | None) -> str:
-    """`a=1,b=2`, sorted."""
+    """Format labels as a sorted list, such as `a=1,b=2`."""
     return ",".join(f"{key}={value}" for key, value in sorted((selector or {}).items())) or NONE
 
 
 def label_selector(selector: Mapping[str, Any] | None) -> str:
-    """A LabelSelector in its text form: `a=1,b in (x,y),c,!d`."""
+    """Format a LabelSelector as text, such as `a=1,b in (x,y),c,!d`."""
     if not selector:
         return NONE
     parts = [f"{key}={value}" for key, value in sorted(selector.get("matchLabels", {}).items())]
@@ -73,7 +73,7 @@ def _expression(expression: Mapping[str, Any]) -> str:
 
 
 def first(items: list[str], most: int = 3) -> str:
-    """Up to `most` items, and how many more there are."""
+    """Format the first `most` items, followed by the number of omitted items."""
     if not items:
         return NONE
     shown = ",".join(items[:most])

@@ -1,4 +1,4 @@
-"""Ages as kubectl prints them: two units at most, fewer as they grow (duration.HumanDuration)."""
+"""Formats ages as kubectl does (duration.HumanDuration), with less precision for older ages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ UNKNOWN = "<unknown>"
 
 
 def human(seconds: float) -> str:
-    """`45s`, `3m12s`, `25m`, `5h3m`, `30h`, `4d2h`, `90d`, `3y10d`."""
+    """Format a duration with at most two units, such as `45s`, `3m12s`, `25m`, `4d2h` or `90d`."""
     whole = int(seconds)
     if whole < -1:
         return "<invalid>"
@@ -35,7 +35,7 @@ def human(seconds: float) -> str:
 
 
 def resolution_s(seconds: int) -> int:
-    """Return a step such that `human` is constant between multiples of it, near this age."""
+    """Return the interval, in seconds, at which the formatted age can change around this age."""
     return 1 if seconds < 600 else 60 if seconds < 8 * 3600 else 3600
 
 
@@ -44,10 +44,10 @@ def _two(first: int, unit: str, second: int, smaller: str) -> str:
 
 
 class Placeholders(float):
-    """Passed to a printer instead of the current time, to get a row that is valid at all times.
+    """A substitute for the current time, which makes a printer produce a cacheable row.
 
-    `elapsed` then returns a placeholder for each age. The value is NaN, so that any other use of
-    the time fails instead of giving a wrong cell.
+    `elapsed` returns a placeholder for each age when it gets this value. The value is NaN, so that
+    any other use of the time fails instead of producing a wrong cell.
     """
 
     count = 0
@@ -75,5 +75,5 @@ def age(obj: meta.Object, now_s: float) -> str:
 
 
 def name_and_age(obj: meta.Object, now_s: float) -> list[str]:
-    """The row of kinds that show nothing else."""
+    """Return the row for kinds that have only the NAME and AGE columns."""
     return [obj["metadata"]["name"], age(obj, now_s)]

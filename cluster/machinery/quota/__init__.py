@@ -1,6 +1,6 @@
-"""Computes an object's quota usage, and which quotas track it (pure).
+"""Computes an object's quota usage, and decides which quotas track the object.
 
-Amounts are ints of nano units (see `machinery.quantity`), keyed by quota resource name, such as
+Amounts are integers in nano units (see `machinery.quantity`), keyed by quota resource name, such as
 `requests.cpu` or `count/deployments.apps`.
 """
 

@@ -1,4 +1,4 @@
-"""Quota usage of ResourceClaims' devices and of the extended resources they provide (pure).
+"""Computes the quota usage of ResourceClaims' devices and of the extended resources they back.
 
 A quota on `requests.example.com/gpu` counts such devices whether a pod requests them by resource
 name or a claim requests them by class name.
@@ -45,7 +45,10 @@ def is_for_pod(claim: Object) -> bool:
 
 
 def by_class(claim: Object) -> Amounts:
-    """Return the requested devices by class. Of alternatives, the largest counts."""
+    """Return the number of devices that a claim requests, by class.
+
+    For a request with alternatives, the largest count of each class is used.
+    """
     found: Amounts = {}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         most: Amounts = {}
@@ -70,9 +73,10 @@ def as_extended(devices: Amounts, classes: Mapping[str, str]) -> Amounts:
 
 
 def pod_of(claim: Object, beside: Beside) -> Object | None:
-    """Return the pod whose extended resources this claim backs. The pod is already charged.
+    """Return the pod whose extended resources this claim backs, or None.
 
-    Only one claim per pod qualifies: the one in the pod's status, or else the oldest.
+    The pod's usage already includes those resources. Only one claim per pod qualifies: the claim
+    named in the pod's status, or else the oldest claim.
     """
     owner = meta.controller_of(claim)
     if not is_for_pod(claim) or owner is None or owner["kind"] != "Pod":
@@ -85,7 +89,7 @@ def pod_of(claim: Object, beside: Beside) -> Object | None:
 
 
 def _first(claim: Object, owner: Object, beside: Beside) -> str:
-    """The name of the oldest claim that was made for the pod."""
+    """Return the name of the oldest claim that the scheduler created for the pod."""
     others = [
         each
         for each in beside.claims()

@@ -48,7 +48,7 @@ def _names(entries: Limited, used: Mapping[str, int]) -> set[str]:
 
 
 def _scopes(entry: Mapping[str, Any], resource: Resource, obj: Object) -> list[Mapping[str, Any]]:
-    """The limited scopes that the object is in."""
+    """Return the scopes in a `limitedResources` entry that match the object."""
     terms = entry.get("matchScopes") or ()
     return [term for term in terms if scopes.counts(_quota_of(term), resource, obj)]
 

@@ -1,4 +1,4 @@
-"""A pod's requests and limits: the sum of its containers, or the peak during initialization."""
+"""Computes a pod's effective requests and limits for quota accounting."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ Part = Literal["requests", "limits"]
 
 
 def amounts(spec: Object, part: Part) -> Amounts:
-    """As upstream's PodRequests and PodLimits: overhead and pod-level resources included."""
+    """Return a pod's total requests or limits, including overhead and pod-level resources.
+
+    This corresponds to upstream's PodRequests and PodLimits.
+    """
     total = of_containers(spec, lambda container: of(container, part)) | of(spec, part)
     for name, amount in _parsed(spec.get("overhead")).items():
         if part == "requests" or name in total:

@@ -1,4 +1,4 @@
-"""Which objects a quota with scopes counts."""
+"""Decides which objects match a quota's scopes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def counts(quota: Object, resource: Resource, obj: Object) -> bool:
 
 
 def changes_scopes(resource: Resource, new: Object, old: Object) -> bool:
-    """Whether other quotas may count the object after an update."""
+    """Return whether an update can change the quota scopes that the object matches."""
     if (resource.group, resource.plural) == ("", "pods"):
         return _has_deadline(new.get("spec") or {}) != _has_deadline(old.get("spec") or {})
     if (resource.group, resource.plural) == ("", "persistentvolumeclaims"):
@@ -64,7 +64,7 @@ def _claim(term: Mapping[str, Any], claim: Object) -> bool:
 
 
 def _attributes_classes(claim: Object) -> set[str]:
-    """Return a claim's attributes classes. During a modification, it counts for both."""
+    """Return a claim's VolumeAttributesClasses: both the old and the new during a modification."""
     status = claim.get("status") or {}
     target = (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName")
     wanted = (claim.get("spec") or {}).get("volumeAttributesClassName")

@@ -1,4 +1,4 @@
-"""What one object adds to the usage of a quota (upstream's evaluators)."""
+"""Computes the quota usage of a single object, like upstream's quota evaluators."""
 
 from __future__ import annotations
 
@@ -27,7 +27,11 @@ REQUIRED = frozenset(
 
 
 def of(resource: Resource, obj: Object, beside: Beside | None = None) -> Amounts:
-    """Return the object's usage. Without `beside`, claims use no extended resources."""
+    """Return the object's quota usage.
+
+    If `beside` (the related cluster state) is None, ResourceClaims do not count as extended
+    resources.
+    """
     found = {f"count/{resource.group_resource}": ONE}
     if resource.group_resource == devices.CLAIMS:
         return found | _devices(obj, beside)
@@ -56,7 +60,7 @@ def _devices(claim: Object, beside: Beside | None) -> Amounts:
 
 
 def _pod(pod: Object) -> Amounts:
-    """A finished pod, and one whose grace is over, count as objects only."""
+    """Return a pod's usage of `pods` and compute resources. A finished pod uses none."""
     if (pod.get("status") or {}).get("phase") in FINISHED:
         return {}
     spec = pod.get("spec") or {}

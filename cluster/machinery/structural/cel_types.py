@@ -1,7 +1,8 @@
-"""Structural schemas as CEL types, and objects as CEL values.
+"""Converts structural schemas to CEL types, and objects to CEL values.
 
-Follows `apiserver/pkg/cel`: names that are no CEL identifiers are escaped, only what the schema
-specifies can be reached, and sizes are bounded by the schema or by the size of a request.
+This follows `apiserver/pkg/cel`. Field names that are not valid CEL identifiers are escaped.
+Expressions can access only the fields that the schema declares. Sizes are bounded by the schema or
+by the maximum request size.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ SELF_TYPE = "selfType"
 
 
 def escape(name: str) -> str | None:
-    """The name of a field in CEL; None if CEL cannot name it."""
+    """Return a field's escaped name in CEL, or None if CEL cannot refer to the field."""
     if name in _RESERVED:
         return f"__{name}__"
     if not _REACHABLE.fullmatch(name):
@@ -52,7 +53,7 @@ def type_of(node: Structural) -> Type | None:
 
 
 def named_type(node: Structural, name: str) -> Type | None:
-    """Like `type_of`, with a name for the type that messages show."""
+    """Return a node's CEL type, using `name` as the type's name in error messages."""
     if node.int_or_string:
         return types.DYN
     if node.type == "string":

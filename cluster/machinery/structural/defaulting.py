@@ -1,4 +1,4 @@
-"""Defaulting by structural schemas (apiextensions' defaulting)."""
+"""Applies the defaults of a structural schema to an object, as apiextensions does."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cluster.machinery.structural.schema import Structural
 
 
 def apply(value: Any, node: Structural) -> None:
-    """Fill in defaults in place, also inside other defaults.
+    """Fill in defaults in place, including defaults nested inside default values.
 
     Raises TooLarge as soon as the defaults alone exceed the limits of a stored object.
     """
@@ -64,7 +64,8 @@ def _null(value: Any, node: Structural) -> bool:
 def drop_nulls(value: Any, node: Structural, *, typed: bool = True) -> None:
     """Remove nulls from fields that are neither nullable nor defaulted, in place.
 
-    Without `typed`, keep the nulls that validation rejects because their field has a type.
+    If `typed` is false, nulls in fields with a declared type are kept, so that validation rejects
+    them.
     """
     if isinstance(value, list):
         for item in value if node.items is not None else ():

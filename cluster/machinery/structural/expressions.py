@@ -38,7 +38,7 @@ OUT_OF_BUDGET = (
 
 @dataclass(slots=True)
 class _Node:
-    """A schema with its compiled rules, and those below that have any."""
+    """A schema node with its compiled rules, and its children that also have rules."""
 
     structural: Structural
     rules: list[Rule]
@@ -50,7 +50,7 @@ class _Node:
 
 
 class _Spent(Exception):
-    """The budget has run out."""
+    """The CEL cost budget for the object is exhausted."""
 
 
 class Rules:

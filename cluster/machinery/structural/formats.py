@@ -52,14 +52,14 @@ def _parses(parse: Callable[[str], object], value: str) -> bool:
 
 
 def is_time(value: str) -> bool:
-    """RFC 3339, as go-openapi's date-time reads it."""
+    """Return whether a string is an RFC 3339 time, as go-openapi's `date-time` defines it."""
     if not _TIME.fullmatch(value):
         return False
     return _parses(datetime.fromisoformat, value[:19].replace("t", "T"))
 
 
 def is_duration(value: str) -> bool:
-    """Go's form ("1h30m"), or a number and a word ("3 days")."""
+    """Return whether a string is a duration, such as "1h30m" or "3 days"."""
     return bool(_DURATION.fullmatch(value) or _LONG_DURATION.fullmatch(value))
 
 
@@ -81,7 +81,7 @@ def _cidr(value: str) -> bool:
 
 
 def _uri(value: str) -> bool:
-    """Absolute, as Go's url.ParseRequestURI takes it."""
+    """Return whether a string is an absolute URI or path, like Go's url.ParseRequestURI."""
     if any(ord(c) <= 0x20 or ord(c) == 0x7F for c in value):
         return False
     try:

@@ -1,4 +1,4 @@
-"""Pruning: dropping what a structural schema does not specify (apiextensions' pruning)."""
+"""Removes the fields that a structural schema does not declare, as apiextensions does."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ _CONTAINERS = (dict, list)
 
 
 def unknown(obj: Object, structural: Structural) -> list[str]:
-    """Paths of the fields that pruning would drop."""
+    """Return the paths of the fields that pruning would remove."""
     pruner = _Pruner(drop=False)
     pruner.walk(obj, structural, "")
     return pruner.found
 
 
 def prune(obj: Object, structural: Structural, *, metadata: bool = True) -> None:
-    """In place. `metadata`: also that of embedded resources."""
+    """Remove unknown fields in place. With `metadata`, also prune embedded resources' metadata."""
     _Pruner(drop=True, metadata=metadata).walk(obj, structural, "")
 
 
@@ -59,7 +59,7 @@ class _Pruner:
             del value[name]
 
     def _metadata(self, value: Any, path: str) -> None:
-        """The metadata of an embedded resource has the fields of every object's metadata."""
+        """Prune the metadata of an embedded resource to the fields of ObjectMeta."""
         if not isinstance(value, dict):
             return
         prefix = 'unknown field "'

@@ -32,7 +32,7 @@ _FIELD_PATH = re.compile(r"(?:\.([A-Za-z_][A-Za-z0-9_]*)|\['((?:[^'\\]|\\.)*)'\]
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One rule, compiled. `field` is where its errors are reported, relative to the node."""
+    """A compiled validation rule. `field` is the path of its errors, relative to the node."""
 
     raw: Raw
     program: Program
@@ -44,7 +44,7 @@ class Rule:
 
 
 def compile_rules(node: Structural) -> list[Rule]:
-    """The rules of one node of a schema that has passed `check`."""
+    """Compile the rules of a schema node. The schema must have passed `check`."""
     return [_compile(raw, node) for raw in node.rules]
 
 
@@ -71,7 +71,7 @@ def _environment(raw: Raw, node: Structural) -> Environment:
 
 
 def field_path(text: str, node: Structural) -> str | None:
-    """The path of an existing field below a node, as field paths are written; None if invalid."""
+    """Resolve a rule's `fieldPath` below a node. Returns None if it is not an existing field."""
     found, at = "", 0
     while at < len(text):
         match = _FIELD_PATH.match(text, at)
@@ -94,7 +94,7 @@ def field_path(text: str, node: Structural) -> str | None:
 
 @dataclass(slots=True)
 class _Spent:
-    """The estimated cost of all rules of a schema, and the cost and path of each."""
+    """The estimated total cost of a schema's rules, and the cost and path of each rule."""
 
     total: float = 0.0
     parts: list[tuple[float, str]] | None = None
@@ -121,7 +121,10 @@ def check(node: Structural, path: str, errors: ErrorList) -> None:
 def _check(
     node: Structural, path: str, errors: ErrorList, count: float, correlatable: bool, spent: _Spent
 ) -> None:
-    """`count`: how often the node may occur in an object."""
+    """Check the rules of a node and its children.
+
+    `count` is the maximum number of times that the node can occur in an object.
+    """
     if not node.has_rules:
         return
     for at, raw in enumerate(node.rules):
@@ -227,7 +230,7 @@ def _texts(raw: Raw, node: Structural, path: str, errors: ErrorList) -> None:
 
 
 def too_costly(name: str, cost: float, limit: float) -> str:
-    """Upstream's message."""
+    """Return upstream's error message for an estimated cost that exceeds its budget."""
     factor = cost / limit
     shown = (
         "more than 100x" if factor > 100 else f"{factor:.6f}x" if factor < 1.5 else f"{factor:.1f}x"
@@ -236,7 +239,7 @@ def too_costly(name: str, cost: float, limit: float) -> str:
 
 
 def go_rule(raw: Raw) -> str:
-    """A rule as Go prints the struct that errors quote."""
+    """Format a rule as Go prints its struct in error messages."""
 
     def text(name: str) -> str:
         return json.dumps(raw.get(name) or "", ensure_ascii=False)

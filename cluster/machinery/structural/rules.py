@@ -1,4 +1,4 @@
-"""Whether an `openAPIV3Schema` is structural (KEP-1979), with upstream's paths and messages."""
+"""Checks that an `openAPIV3Schema` is structural (KEP-1979), with upstream's error messages."""
 
 from __future__ import annotations
 
@@ -43,10 +43,11 @@ def check(raw: Raw, path: str, errors: ErrorList) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _NodeContext:
-    """The context of a schema node.
+    """The position of a schema node, as far as it affects validation.
 
-    It records the wording for a missing type, the depth, whether the node describes a resource's
-    apiVersion, kind or metadata, and why defaults are forbidden.
+    It records the node's depth, the wording of the error for a missing type, whether the node
+    describes a resource's apiVersion, kind or metadata, and the reason if defaults are forbidden
+    there.
     """
 
     level: str
@@ -311,7 +312,7 @@ def _children(raw: Raw, path: str, errors: ErrorList, place: _NodeContext) -> No
 def _values(
     raw: Raw, path: str, errors: ErrorList, structure: Raw, origin: str, depth: int = 0
 ) -> None:
-    """Check that junctors define no structure and mention only fields that the schema has."""
+    """Check that `allOf`, `anyOf`, `oneOf` and `not` add no structure and use only known fields."""
     int_or_string = raw is structure and raw.get("x-kubernetes-int-or-string")
     for junctor in JUNCTORS:
         for at, each in enumerate(raw.get(junctor) or ()):
@@ -324,7 +325,11 @@ def _values(
 
 
 def _is_int_or_string(raw: Raw, junctor: str, at: int) -> bool:
-    """`anyOf: [{type: integer}, {type: string}]`, at the top or first in an allOf."""
+    """Return whether a junctor is the int-or-string pattern that structural schemas allow.
+
+    The pattern is `anyOf: [{type: integer}, {type: string}]`, either directly or as the first item
+    of an `allOf`.
+    """
     if junctor == "anyOf":
         return list(raw["anyOf"]) == INT_OR_STRING
     return junctor == "allOf" and at == 0 and raw["allOf"][0].get("anyOf") == INT_OR_STRING

@@ -28,10 +28,11 @@ PYTHON_TYPES: dict[str, type] = {
 
 @dataclass(slots=True)
 class Structural:
-    """One node. `raw` is the JSON schema itself, which holds the value validations.
+    """A node of a structural schema. `raw` is its JSON schema, with the value validations.
 
-    `additional` is the schema of a map's values. `open` means that unknown fields are not pruned,
-    because `additionalProperties` is a boolean. If it is false, validation rejects them.
+    `additional` is the schema of a map's values. `open` is set if `additionalProperties` is a
+    boolean, in which case unknown fields are not pruned. If that boolean is false, validation
+    rejects them.
     """
 
     raw: Raw
@@ -74,7 +75,7 @@ class Structural:
         return "default" in self.raw and self.raw["default"] is not None
 
     def children(self) -> list[Structural]:
-        """The schemas below."""
+        """Return the schemas of the node's properties, items and map values."""
         return [*self.properties.values(), *filter(None, (self.items, self.additional))]
 
 
@@ -137,6 +138,6 @@ def _filled_bytes(node: Structural) -> int:
 
 
 def join(path: str, name: str) -> str:
-    """The field path of a child."""
+    """Join a field path and a child's name, and shorten the result if it is too long."""
     whole = f"{path}.{name}" if path else name
     return whole if len(whole) <= MAX_PATH_CHARS else limits.shortened(whole, MAX_PATH_CHARS)

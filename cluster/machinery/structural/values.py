@@ -42,7 +42,10 @@ def validate(value: Any, node: Structural, errors: ErrorList, old: Any = ABSENT)
 def _structural(
     value: Any, node: Structural, path: str, errors: ErrorList, old: Any, keyed: str = ""
 ) -> None:
-    """`keyed` is the path with map keys in brackets, if it has any. Duplicates are reported so."""
+    """Validate a value and its children against a schema node.
+
+    `keyed` is the same path with map keys in brackets, which errors about duplicates use.
+    """
     if old is not ABSENT and old == value and (json_codec.same(old, value) or _same(old, value)):
         return
     if node.checks is None:
@@ -88,7 +91,7 @@ def _list(
 
 
 def key_of(item: Any, node: Structural) -> bytes:
-    """What identifies an item of a list of type map."""
+    """Return the key that identifies an item of a list with `x-kubernetes-list-type: map`."""
     if not isinstance(item, dict):
         return orjson.dumps(item)
     assert node.items is not None
@@ -102,7 +105,7 @@ def _default(node: Structural, name: str) -> Any:
 
 
 def by_keys(items: list[Any], node: Structural) -> dict[bytes, Any]:
-    """The items of a list of type map by their keys."""
+    """Index the items of a map-type list by their keys."""
     return {key_of(item, node): item for item in items}
 
 
@@ -234,7 +237,7 @@ def _number_format(value: int | float, wanted: str, path: str, errors: ErrorList
 
 
 def _plain(number: int | float) -> str:
-    """As Go's %v shows a float64."""
+    """Format a number as Go's `%v` formats a float64."""
     return str(int(number)) if float(number).is_integer() and abs(number) < 1e21 else repr(number)
 
 
@@ -282,19 +285,23 @@ def _junctors(value: Any, raw: Raw, path: str, errors: ErrorList) -> None:
 
 
 def shown(value: Any) -> Any:
-    """Errors about a whole object do not repeat it."""
+    """Return the value to show in an error message. Objects and lists are omitted."""
     return "" if isinstance(value, dict | list) else value
 
 
 def _errors(value: Any, raw: Raw, path: str) -> ErrorList:
-    """Return one branch's errors. Evaluating a branch twice would be exponential in depth."""
+    """Return the errors of one branch of a junctor such as `anyOf`.
+
+    Callers must evaluate each branch only once, or the time would be exponential in the nesting
+    depth.
+    """
     errors = ErrorList()
     _nested(value, raw, path, errors)
     return errors
 
 
 def _same(a: Any, b: Any) -> bool:
-    """Equality of JSON: true is not 1."""
+    """Return whether two JSON values are equal. Unlike with `==`, `true` differs from 1."""
     if isinstance(a, bool) != isinstance(b, bool):
         return False
     if isinstance(a, dict) and isinstance(b, dict):

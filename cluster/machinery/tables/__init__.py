@@ -15,5 +15,5 @@ _FOLDER = Path(__file__).parent
 
 
 def load(name: str) -> Any:
-    """The decoded content of a table file beside this module."""
+    """Read and decode a table file in this package's directory."""
     return orjson.loads((_FOLDER / name).read_bytes())

@@ -1,11 +1,11 @@
 """Validates creates and updates, with upstream's field paths, reasons and messages.
 
 This package has the rules that many kinds share: metadata, pod specs and formats. The rules of each
-kind are in `cluster.machinery.builtin`. They all take decoded, type-checked and defaulted objects.
+kind are in `cluster.machinery.builtin`. All rules take decoded, type-checked and defaulted objects.
 Checks that need other objects or the request belong to admission.
 
 One upstream rule is omitted on purpose: loopback addresses are allowed in endpoints and external
-IPs, because pods and nodes can have them here.
+IPs, because raykube's pods and nodes can have such addresses.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ def validate_create(obj: Object) -> list[Cause]:
 def validate_update(new: Object, old: Object, *, subresource: str = "") -> list[Cause]:
     """Return all validation errors of an update from the stored object `old` to `new`.
 
-    A `subresource` can allow more changes: ephemeralcontainers, resize and binding change a pod's
-    spec.
+    Some subresources allow additional changes. For example, ephemeralcontainers, resize and binding
+    change a pod's spec.
     """
     errors = ErrorList()
     errors.made_worse(metadata.validate_changed, new, old)

@@ -13,7 +13,7 @@ _WEIGHT_WRONG = "must be in the range 1-100"
 
 
 def validate(affinity: Object, path: str, errors: ErrorList) -> None:
-    """The affinity of a pod."""
+    """Validate a pod's node affinity, pod affinity and pod anti-affinity."""
     nodes = affinity.get("nodeAffinity") or {}
     if nodes.get(REQUIRED) is not None:
         node_selector(nodes[REQUIRED], f"{path}.nodeAffinity.{REQUIRED}", errors)
@@ -125,10 +125,10 @@ def label_keys(term: Object, path: str, errors: ErrorList) -> None:
 
 
 def _selected_twice(match: Sequence[str], selector: Object, path: str, errors: ErrorList) -> None:
-    """Reject keys that were already in the selector.
+    """Reject `matchLabelKeys` entries that the label selector also uses.
 
-    Each key was added as an expression when the pod was created, so a second occurrence is a
-    duplicate.
+    The server adds each key to the selector when the pod is created, so only a second occurrence is
+    a duplicate.
     """
     seen = set(selector.get("matchLabels") or ())
     places = {key: at for at, key in enumerate(match)}

@@ -43,7 +43,7 @@ def _given(spec: Object) -> Object:
 
 
 def _fixed(new: Object, old: Object) -> Object:
-    """The new spec, with the old one's values where a change is allowed."""
+    """Return the new spec with its mutable fields reset to the old values, for comparison."""
     after, before, was = {**spec_of(new)}, spec_of(old), annotated_class(old)
     free = [] if before.get("volumeName") else ["volumeName"]
     if before.get("storageClassName") is None and was in (None, after.get("storageClassName")):
@@ -63,7 +63,7 @@ def _with_storage(after: Object | None, before: Object | None) -> Object | None:
 
 
 def _no_shrinking(after: Object, before: Object, status: Object, errors: ErrorList) -> None:
-    """Forbid shrinking, except for reducing an expansion that has not happened yet."""
+    """Forbid reducing a claim's storage request, except to scale back a pending expansion."""
     asked, had = (
         quantity.parse(((spec.get("resources") or {}).get("requests") or {}).get("storage", 0))
         for spec in (after, before)

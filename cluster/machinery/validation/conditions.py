@@ -1,4 +1,4 @@
-"""Conditions of a status, as most kinds have them (metav1.Condition)."""
+"""Validates standard status conditions (metav1.Condition)."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ MAX_CODES = 255
 
 
 def validate(container: Object, path: str, errors: ErrorList) -> None:
-    """Validate a container's policy and its exit code rules, which take precedence."""
+    """Validate a container's `restartPolicy` and `restartPolicyRules`."""
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules") or ()
     if policy is None and rules:
         _needs_policy(path, errors)
@@ -26,7 +26,7 @@ def validate(container: Object, path: str, errors: ErrorList) -> None:
 
 
 def of_init(container: Object, path: str, errors: ErrorList) -> None:
-    """Validate an init container, whose rules also require a policy."""
+    """Validate an init container's restart policy and rules. Rules require an explicit policy."""
     if container.get("restartPolicy") is not None:
         validate(container, path, errors)
     elif container.get("restartPolicyRules"):
@@ -77,9 +77,10 @@ def never_on_resize(policies: list[Object], path: str, errors: ErrorList) -> Non
 
 
 def starts_again(container: Object, of_pod: str, exit_code: int) -> bool:
-    """Return whether a container that exited with this code may restart.
+    """Return whether a container that exited with this code may be restarted.
 
-    Its rules decide first, then its policy, then the pod's policy.
+    The container's restart rules take precedence over its restart policy, which takes precedence
+    over the pod's.
     """
     policy = container.get("restartPolicy")
     if policy is None:

@@ -1,4 +1,4 @@
-"""Validates the users and the device health in container statuses."""
+"""Validates the `user` and resource health fields of container statuses."""
 
 from __future__ import annotations
 

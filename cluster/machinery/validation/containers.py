@@ -35,7 +35,7 @@ class PodContext(NamedTuple):
 
 
 def around(spec: Object, mountable: set[str]) -> PodContext:
-    """Collect these properties from a pod spec."""
+    """Build the context for validating containers from their pod's spec."""
     return PodContext(
         volumes=spec.get("volumes") or [],
         mountable=mountable,
@@ -124,7 +124,10 @@ def _parts(container: Object, pod: PodContext, path: str, errors: ErrorList) -> 
 
 
 def no_padded_image(container: Object, path: str, errors: ErrorList) -> None:
-    """Reject whitespace around an image. Templates may have it, as a placeholder for tools."""
+    """Reject whitespace around an image name.
+
+    This does not apply to pod templates, where tools use a blank image as a placeholder.
+    """
     image = container.get("image") or ""
     if image.strip() != image:
         errors.invalid(f"{path}.image", image, "must not have leading or trailing whitespace")
@@ -155,7 +158,7 @@ def _port_name(name: str, names: set[str], path: str, errors: ErrorList) -> None
 
 
 def _host_ports(containers: list[Object], path: str, errors: ErrorList) -> None:
-    """Reject a host port that two concurrent containers use."""
+    """Reject a host port that is used twice by containers that run at the same time."""
     taken: set[str] = set()
     for at, container in enumerate(containers):
         for index, port in enumerate(container.get("ports") or ()):

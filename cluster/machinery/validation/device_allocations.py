@@ -99,7 +99,7 @@ def _told(status: Object, errors: ErrorList) -> None:
 
 
 def _shown(device: Object) -> Object:
-    """Upstream's identity of a device, as JSON."""
+    """Return the fields that identify a device in upstream's error messages."""
     names = ("driver", "pool", "device", "shareID")
     return {name: value for name, value in zip(names, identity(device), strict=True) if value}
 
@@ -113,7 +113,7 @@ def _network(data: Object, path: str, errors: ErrorList) -> None:
 
 
 def _interface(value: str) -> list[str]:
-    """An address with the size of its network, in the one canonical form."""
+    """Return the errors for an interface address, which must be in canonical CIDR notation."""
     parsed = addresses.parse_network(addresses.without_zeros(value))
     if parsed is None:
         return ["must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"]

@@ -85,7 +85,10 @@ def _ordered(
     errors: ErrorList,
     said: str | None = None,
 ) -> None:
-    """Report `shown` as invalid if `less` > `more`. The message ends with `said` or `more`."""
+    """Report the value `shown` as invalid if the quantity `less` exceeds the quantity `more`.
+
+    The message quotes `said` as the limit, or `more` if `said` is None.
+    """
     if quantity.parse(less) > quantity.parse(more):
         end = quantity.canonical(more if said is None else said)
         errors.invalid(path, quantity.canonical(shown), f"{text}: {end}")

@@ -47,7 +47,7 @@ def reference(name: str, known: Names, path: str, errors: ErrorList) -> None:
 
 
 def validate(found: Object, path: str, errors: ErrorList) -> None:
-    """The `spec.devices` of a claim or its template."""
+    """Validate the `spec.devices` of a ResourceClaim or a claim template."""
     known = names(found)
     place = f"{path}.requests"
     for own, request in distinct(found.get("requests"), MAX_REQUESTS, place, errors, name_of):

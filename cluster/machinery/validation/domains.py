@@ -7,7 +7,7 @@ from cluster.machinery.validation.field import ErrorList
 
 
 def prefixed_path(name: str, path: str, errors: ErrorList) -> None:
-    """Require a name such as `example.com/controller`."""
+    """Require a domain-prefixed path, such as `example.com/controller`."""
     domain, _, rest = name.partition("/")
     if not name:
         errors.required(path)

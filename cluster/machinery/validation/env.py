@@ -1,4 +1,4 @@
-"""Environment variables and what they refer to."""
+"""Validates environment variables and their value sources."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "
 
 
 def validate(variables: list[Object], volumes: list[Object], path: str, errors: ErrorList) -> None:
-    """The env of a container, whose pod has these volumes."""
+    """Validate a container's `env`. `volumes` lists the volumes of its pod."""
     for at, variable in enumerate(variables):
         own = f"{path}[{at}]"
         name = variable.get("name")
@@ -105,7 +105,7 @@ def _file_volume(name: str, volumes: list[Object], path: str, errors: ErrorList)
 def field_reference(
     reference: Object, path: str, allowed: frozenset[str], errors: ErrorList
 ) -> None:
-    """A field of the pod itself."""
+    """Validate a `fieldRef`, which must name one of the `allowed` fields of the pod."""
     version, field = reference.get("apiVersion"), reference.get("fieldPath")
     if not version or not field:
         errors.required(f"{path}.fieldPath" if version else f"{path}.apiVersion")
@@ -133,7 +133,7 @@ def _unreadable(version: str, field: str, subscripted: str | None) -> str:
 
 
 def validate_from(sources: list[Object], path: str, errors: ErrorList) -> None:
-    """The envFrom of a container."""
+    """Validate a container's `envFrom`."""
     for at, source in enumerate(sources):
         own = f"{path}[{at}]"
         if source.get("prefix"):

@@ -1,4 +1,4 @@
-"""Collecting causes, with the reasons and wording of upstream's field.Error."""
+"""Collects validation errors, with the reasons and wording of upstream's field.Error."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ def shown(value: Any) -> str:
 
 
 def spec_of(obj: Object) -> Object:
-    """The object's spec, or an empty one."""
+    """Return the object's spec, or an empty dict."""
     return obj.get("spec") or {}
 
 
 def containers_of(spec: Object, path: str) -> Iterator[tuple[str, Object]]:
-    """All containers of a pod's spec with their paths, in upstream's order."""
+    """Yield the field path and the container for each container of a pod spec."""
     for part in ("initContainers", "containers", "ephemeralContainers"):
         for at, container in enumerate(spec.get(part) or ()):
             yield f"{path}.{part}[{at}]", container
@@ -40,7 +40,7 @@ Check = Callable[[Object, "ErrorList"], None]
 
 
 class ErrorList(list[Cause]):
-    """The causes found so far."""
+    """A list of validation errors, with a method to add each type of error."""
 
     def _add(self, reason: str, message: str, path: str, detail: str = "") -> None:
         if len(self) >= MAX_RECORDED:
@@ -49,7 +49,7 @@ class ErrorList(list[Cause]):
         self.append(Cause(reason, f"{message}: {detail}" if detail else message, path))
 
     def made_worse(self, check: Check, new: Object, old: Object) -> None:
-        """Add the errors that `new` has and `old` did not.
+        """Run `check` on both objects, and add only the errors that are new in `new`.
 
         Objects that were stored under older rules can therefore still be updated and deleted.
         """
@@ -62,67 +62,67 @@ class ErrorList(list[Cause]):
         self.extend(cause for cause in found if cause not in tolerated)
 
     def required(self, path: str, detail: str = "") -> None:
-        """The field must be set."""
+        """Report that a required field is not set."""
         self._add("FieldValueRequired", "Required value", path, detail)
 
     def invalid(self, path: str, value: Any, detail: str) -> None:
-        """The value breaks a rule."""
+        """Report an invalid value."""
         self._add("FieldValueInvalid", f"Invalid value: {shown(value)}", path, detail)
 
     def append_invalid(self, path: str, shown_value: str, detail: str) -> None:
-        """Like `invalid`, for a value that is already formatted."""
+        """Report an invalid value that is already formatted as text."""
         self._add("FieldValueInvalid", f"Invalid value: {shown_value}", path, detail)
 
     def wrong(self, path: str, detail: str) -> None:
-        """As `invalid`, without the value."""
+        """Report an invalid value without including the value in the message."""
         self._add("FieldValueInvalid", "Invalid value", path, detail)
 
     def type_invalid(self, path: str, value: Any, detail: str) -> None:
-        """The value's JSON type does not match its schema."""
+        """Report that a value's JSON type does not match its schema."""
         self._add("FieldValueTypeInvalid", f"Invalid value: {shown(value)}", path, detail)
 
     def not_supported(self, path: str, value: Any, supported: Iterable[str]) -> None:
-        """The value is not in an enumeration."""
+        """Report that a value is not one of the supported values."""
         listed = ", ".join(f'"{item}"' for item in supported)
         message = f"Unsupported value: {shown(value)}"
         self._add("FieldValueNotSupported", message, path, f"supported values: {listed}")
 
     def duplicate(self, path: str, value: Any, detail: str = "") -> None:
-        """The value is a duplicate."""
+        """Report a duplicate value."""
         self._add("FieldValueDuplicate", f"Duplicate value: {shown(value)}", path, detail)
 
     def forbidden(self, path: str, detail: str) -> None:
-        """The field may not be set, or not be changed."""
+        """Report that a field may not be set or changed."""
         self._add("FieldValueForbidden", "Forbidden", path, detail)
 
     def not_found(self, path: str, value: Any) -> None:
-        """The value refers to something that does not exist."""
+        """Report that a value refers to something that does not exist."""
         self._add("FieldValueNotFound", f"Not found: {shown(value)}", path)
 
     def too_long(self, path: str, most_bytes: int) -> None:
-        """Too many bytes."""
+        """Report that a value exceeds its maximum length in bytes."""
         unit = "byte" if most_bytes == 1 else "bytes"
         detail = f"may not be more than {most_bytes} {unit}"
         self._add("FieldValueTooLong", "Too long", path, detail)
 
     def too_many(self, path: str, count: int, most: int) -> None:
-        """Too many items."""
+        """Report that a list or map has too many items."""
         detail = f"must have at most {most} " + ("item" if most == 1 else "items")
         self._add("FieldValueTooMany", f"Too many: {count}", path, detail)
 
     def all_invalid(self, path: str, value: Any, details: Iterable[str]) -> None:
-        """One cause for each detail."""
+        """Report an invalid value once for each message in `details`."""
         for detail in details:
             self.invalid(path, value, detail)
 
     def one_of(self, path: str, value: Any, supported: Iterable[str]) -> None:
-        """Require a value that is in an enumeration."""
+        """Require a value to be set and to be one of the supported values."""
         if not value:
             self.required(path)
         elif value not in (values := tuple(supported)):
             self.not_supported(path, value, values)
 
     def not_negative(self, path: str, value: Any) -> None:
-        """Reject a negative value of an optional number."""
+        """Report an error if an optional number is negative."""
         if value is not None and value < 0:
             self.invalid(path, value, NOT_NEGATIVE)

@@ -22,7 +22,7 @@ _PERCENT = "[0-9]+%"
 
 
 def _used(pattern: str, *examples: str) -> str:
-    """The tail of upstream's RegexError."""
+    """Return the end of upstream's RegexError message, with the examples and the pattern."""
     listed = "e.g. " + " or ".join(f"'{each}', " for each in examples) if examples else ""
     return f" ({listed}regex used for validation is '{pattern}')"
 
@@ -96,14 +96,14 @@ def _matches(
 
 @lru_cache(maxsize=4096)
 def label(value: str) -> list[str]:
-    """An RFC 1123 label: names of namespaces, containers, volumes."""
+    """Check an RFC 1123 label, as used for the names of namespaces, containers and volumes."""
     dotted = "." in value and _compiled(_SUBDOMAIN).fullmatch(value)
     return _matches(value, _LABEL, 63, "must not contain dots" if dotted else LABEL_WRONG)
 
 
 @lru_cache(maxsize=4096)
 def subdomain(value: str) -> list[str]:
-    """An RFC 1123 subdomain: names of most objects."""
+    """Check an RFC 1123 subdomain, as used for the names of most objects."""
     return _matches(value, _SUBDOMAIN, 253, SUBDOMAIN_WRONG)
 
 
@@ -114,7 +114,7 @@ def subdomain_with_underscore(value: str) -> list[str]:
 
 @lru_cache(maxsize=4096)
 def label_1035(value: str) -> list[str]:
-    """An RFC 1035 label: names of services."""
+    """Check an RFC 1035 label, as used for the names of Services."""
     return _matches(value, _LABEL_1035, 63, LABEL_1035_WRONG)
 
 
@@ -134,7 +134,7 @@ def http_path(value: str) -> list[str]:
 
 
 def path_segment(value: str) -> list[str]:
-    """Check that a name is a valid URL path segment, as RBAC objects need."""
+    """Check that a name is a valid URL path segment, as required for RBAC objects."""
     if value in (".", ".."):
         return [f"may not be '{value}'"]
     return [f"may not contain '{part}'" for part in ("/", "%") if part in value]
@@ -142,7 +142,7 @@ def path_segment(value: str) -> list[str]:
 
 @lru_cache(maxsize=4096)
 def qualified_name(value: str) -> list[str]:
-    """Keys of labels and annotations: an optional prefix, a slash and a name."""
+    """Check a label or annotation key: a name with an optional DNS prefix and a slash."""
     prefix, slash, name = value.rpartition("/")
     if value.count("/") > 1:
         tail = " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
@@ -164,12 +164,12 @@ def qualified_name(value: str) -> list[str]:
 
 @lru_cache(maxsize=4096)
 def label_value(value: str) -> list[str]:
-    """Values of labels."""
+    """Check a label value."""
     return _matches(value, _LABEL_VALUE, 63, LABEL_VALUE_WRONG, "bytes")
 
 
 def config_key(value: str) -> list[str]:
-    """Keys of config maps and secrets."""
+    """Check a key of a ConfigMap or Secret."""
     found = _matches(value, _CONFIG_KEY, 253, CONFIG_KEY_WRONG)
     if value == ".":
         found.append("must not be '.'")
@@ -181,7 +181,7 @@ def config_key(value: str) -> list[str]:
 
 
 def env_name(value: str) -> list[str]:
-    """Names of environment variables, as relaxed since 1.32."""
+    """Check an environment variable name, under the relaxed rules of Kubernetes 1.32."""
     if not value:
         return ["environment variable name must be non-empty"]
     good = all(" " <= char <= "~" and char != "=" for char in value)
@@ -194,7 +194,7 @@ def port_number(value: int) -> list[str]:
 
 
 def port_name(value: str) -> list[str]:
-    """IANA service names."""
+    """Check a port name, which must be an IANA service name."""
     found = [too_long(15)] if len(value) > 15 else []
     if not _compiled("[-a-z0-9]+").fullmatch(value):
         found.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
@@ -208,7 +208,7 @@ def port_name(value: str) -> list[str]:
 
 
 def port_or_name(value: int | str) -> list[str]:
-    """Target ports: a number or the name of a port."""
+    """Check a target port, which is either a port number or a port name."""
     return port_number(value) if isinstance(value, int) else port_name(value)
 
 
@@ -222,7 +222,7 @@ def ip_address(value: str) -> list[str]:
 
 
 def endpoint_ip(value: str) -> list[str]:
-    """Check an endpoint's address. Loopback is allowed, because pods and nodes can use it here."""
+    """Check an endpoint's address. Loopback is allowed, because raykube's pods can use it."""
     parsed = addresses.parse(addresses.without_zeros(value))
     if parsed is None:
         return ["must be a valid IP address"]
@@ -236,7 +236,7 @@ def endpoint_ip(value: str) -> list[str]:
 
 
 def canonical_ip(value: str) -> list[str]:
-    """As `ip_address`, and written in the one canonical form: for newer fields."""
+    """Check for an IP address in canonical form, as newer API fields require."""
     wrong = ip_address(value)
     if wrong or (shown := str(addresses.parse(value))) == value:
         return wrong
@@ -257,7 +257,7 @@ def cidr(value: str) -> list[str]:
 
 
 def canonical_cidr(value: str) -> list[str]:
-    """As `cidr`, and written in the one canonical form: for newer fields."""
+    """Check for a CIDR in canonical form, as newer API fields require."""
     wrong = cidr(value)
     if wrong or (parsed := addresses.parse_network(value)) is None or str(parsed[1]) == value:
         return wrong
@@ -265,7 +265,7 @@ def canonical_cidr(value: str) -> list[str]:
 
 
 def percent_or_count(value: int | str) -> list[str]:
-    """A number that is not negative, or a percentage."""
+    """Check for a non-negative integer or a percentage."""
     if isinstance(value, int):
         return [] if value >= 0 else ["must be greater than or equal to 0"]
     return [] if intstr.is_percent(value) else [PERCENT_WRONG]

@@ -13,7 +13,10 @@ Item = TypeVar("Item")
 def within(
     found: Sequence[Item] | None, most: int, path: str, errors: ErrorList
 ) -> Iterator[tuple[str, Item]]:
-    """The items with their paths; none if there are too many."""
+    """Yield each item of a list with its field path.
+
+    If the list has more than `most` items, report an error and yield nothing.
+    """
     if found and len(found) > most:
         errors.too_many(path, len(found), most)
         return
@@ -29,7 +32,7 @@ def distinct(
     key: Callable[[Item], Hashable] = lambda item: str(item),
     shown: Callable[[Item], Any] | None = None,
 ) -> Iterator[tuple[str, Item]]:
-    """Like `within`, and report each item whose `key` is a duplicate."""
+    """Yield a list's items like `within`, and report each item whose `key` is a duplicate."""
     seen: set[Hashable] = set()
     for own, item in within(found, most, path, errors):
         yield own, item
@@ -39,5 +42,5 @@ def distinct(
 
 
 def name_of(item: dict[str, Any]) -> str:
-    """The key of most lists."""
+    """Return an item's name, which is the key of most lists."""
     return item.get("name") or ""

@@ -38,7 +38,7 @@ _MAX_NAME = {"CronJob": 52}
 
 
 def validate(obj: Object, errors: ErrorList) -> None:
-    """The rules for every kind."""
+    """Validate an object's metadata against the rules that apply to every kind."""
     meta = obj.get("metadata") or {}
     kind = obj.get("kind", "")
     _names(meta, kind, errors)
@@ -55,7 +55,10 @@ def validate(obj: Object, errors: ErrorList) -> None:
 
 
 def validate_changed(obj: Object, errors: ErrorList) -> None:
-    """Apply the rules for an update, after which `generateName` has no effect."""
+    """Validate the metadata of an updated object.
+
+    `generateName` has no effect after creation, so it is checked less strictly.
+    """
     meta = obj.get("metadata") or {}
     if prefix := meta.get("generateName"):
         errors.all_invalid("metadata.generateName", prefix, formats.path_segment(f"{prefix}a"))

@@ -55,7 +55,7 @@ def _read(text: str) -> Any:
 
 
 def _listed(text: str) -> list[Object] | None:
-    """The objects of a list in JSON; None if it is something else."""
+    """Parse JSON text as a list of objects. Returns None if it is anything else."""
     found = _read(text)
     right = isinstance(found, list) and all(isinstance(item, dict) for item in found)
     return found if right else None

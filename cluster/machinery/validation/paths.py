@@ -19,7 +19,10 @@ def below(value: str, path: str, errors: ErrorList) -> None:
 
 
 def relative_path(value: str, path: str, errors: ErrorList) -> None:
-    """Like `below`. Names that start with `..` are also reserved for the kubelet."""
+    """Require a relative path without `..` elements that also does not start with `..`.
+
+    Names that start with `..` are reserved for the kubelet.
+    """
     below(value, path, errors)
     if value.startswith("..") and not value.startswith("../"):
         errors.invalid(path, value, "must not start with '..'")

@@ -12,7 +12,7 @@ MAX_SEARCH_CHARACTERS = 2048
 
 
 def validate(spec: Object, path: str, errors: ErrorList) -> None:
-    """Validate all of these fields in a pod spec."""
+    """Validate the names, DNS settings and host aliases in a pod spec."""
     for name in ("serviceAccountName", "nodeName", "priorityClassName"):
         if spec.get(name):
             errors.all_invalid(f"{path}.{name}", spec[name], formats.subdomain(spec[name]))
@@ -41,7 +41,7 @@ def _hostname(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _resolver(config: Object | None, policy: str, path: str, errors: ErrorList) -> None:
-    """Validate dnsConfig, which the policy None requires."""
+    """Validate `dnsConfig`, which is required if `dnsPolicy` is None."""
     if policy == "None" and config is None:
         errors.required(path, "must provide `dnsConfig` when `dnsPolicy` is None")
         return

@@ -28,7 +28,7 @@ def validate(new: Object, old: Object, errors: ErrorList) -> None:
 
 
 def _is_supported(status: Object) -> bool:
-    """Return whether the kubelet supports resizing, in which case it reports resources."""
+    """Return whether the pod's kubelet supports resizing, judging by its container statuses."""
     for container in status.get("containerStatuses") or ():
         if (container.get("state") or {}).get("running") is not None:
             return container.get("resources") is not None

@@ -122,7 +122,7 @@ def _more_tolerations(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _with_what_may_change(after: Object, before: Object) -> Object:
-    """The new spec with the old values where a change is allowed."""
+    """Return the new spec with its mutable fields reset to the old values, for comparison."""
     same: Object = copied(after)
     for name in ("containers", "initContainers"):
         for mine, theirs in zip(same.get(name) or (), before.get(name) or (), strict=True):
@@ -147,7 +147,7 @@ def _fewer_gates(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _stricter_place(after: Object, before: Object, errors: ErrorList) -> None:
-    """Allow a gated pod's node selection only to become stricter."""
+    """Allow the node selector and affinity of a pod with scheduling gates only to get stricter."""
     selector, wider = after.get("nodeSelector") or {}, before.get("nodeSelector") or {}
     if not wider.items() <= selector.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"

@@ -53,7 +53,7 @@ def _volumes(pod: Object, path: str, errors: ErrorList) -> None:
 
 
 def validate_spec(spec: Object, path: str, errors: ErrorList) -> None:
-    """A pod's spec, at `path` in the object that holds it."""
+    """Validate a pod spec. `path` is the spec's field path in the enclosing object."""
     names = volumes.validate(spec.get("volumes") or [], f"{path}.volumes", errors)
     _containers(spec, names, path, errors)
     errors.one_of(f"{path}.restartPolicy", spec.get("restartPolicy"), _RESTART)

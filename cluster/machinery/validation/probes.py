@@ -1,4 +1,4 @@
-"""Probes and life-cycle hooks."""
+"""Validates probes and lifecycle hooks."""
 
 from __future__ import annotations
 

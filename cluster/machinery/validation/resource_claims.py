@@ -8,7 +8,7 @@ from cluster.machinery.validation.field import ErrorList, Object, shown
 
 
 def of_pod(claims: list[Object], path: str, errors: ErrorList) -> None:
-    """Require a unique name, and either an existing claim or a template."""
+    """Validate a pod's `resourceClaims`. Each needs a unique name, and a claim or a template."""
     seen: set[str] = set()
     for at, claim in enumerate(claims):
         own, name = f"{path}[{at}]", claim.get("name") or ""

@@ -22,12 +22,15 @@ def container(found: Object, claims: set[str], path: str, errors: ErrorList) -> 
 
 
 def overhead(found: Object, path: str, errors: ErrorList) -> None:
-    """Validate the pod overhead like limits."""
+    """Validate a pod's overhead with the same rules as resource limits."""
     _requirements({"limits": found}, path, _container_name, errors)
 
 
 def pod(spec: Object, claims: set[str], path: str, errors: ErrorList) -> None:
-    """Require pod-level resources to cover the containers' requests and each one's limits."""
+    """Validate pod-level resources.
+
+    They must cover the sum of the containers' requests, and each individual container's limits.
+    """
     whole = spec["resources"]
     if whole.get("claims") is not None:
         errors.forbidden(f"{path}.claims", "claims may not be set for Resources at pod-level")

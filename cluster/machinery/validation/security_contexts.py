@@ -1,4 +1,4 @@
-"""Security contexts of pods and of their containers."""
+"""Validates the security contexts of pods and containers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ENUMERATIONS = {
 
 
 def of_pod(spec: Object, path: str, errors: ErrorList) -> None:
-    """The context of a pod's spec, which is at `path`."""
+    """Validate the pod-level security context. `path` is the field path of the pod spec."""
     if spec.get("hostUsers") is False:
         _own_users(spec, path, errors)
     context, own = spec.get("securityContext") or {}, f"{path}.securityContext"
@@ -37,7 +37,7 @@ def of_pod(spec: Object, path: str, errors: ErrorList) -> None:
 
 
 def _own_users(spec: Object, path: str, errors: ErrorList) -> None:
-    """With a user namespace, forbid host namespaces and raw block devices."""
+    """Forbid host namespaces and raw block devices in a pod that has a user namespace."""
     for name, shown in (("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"),
                         ("hostIPC", "HostIPC")):  # fmt: skip
         if spec.get(name):
@@ -60,7 +60,7 @@ def _context(spec: Object, context: Object, own: str, errors: ErrorList) -> None
 
 
 def of_container(context: Object, path: str, errors: ErrorList, *, host_users: bool = True) -> None:
-    """The context of a container."""
+    """Validate a container's security context."""
     for name in ("runAsUser", "runAsGroup"):
         user_or_group(context.get(name), f"{path}.{name}", errors)
     mount = context.get("procMount")

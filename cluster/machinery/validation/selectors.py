@@ -1,4 +1,4 @@
-"""Label selectors of objects (metav1.LabelSelector)."""
+"""Validates label selectors (metav1.LabelSelector)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""topologySpreadConstraints of pods."""
+"""Validates a pod's `topologySpreadConstraints`."""
 
 from __future__ import annotations
 

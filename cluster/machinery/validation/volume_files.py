@@ -105,7 +105,7 @@ _PROJECTED = ("secret", "configMap", "downwardAPI", "serviceAccountToken")
 
 
 def _files(entry: Object) -> Iterator[tuple[str, str]]:
-    """Yield each file path of a source, with the value that an error shows."""
+    """Yield each file path of a projected source, with the value to show in an error message."""
     for name in ("secret", "configMap", "downwardAPI"):
         part = entry.get(name) or {}
         for item in part.get("items") or ():

@@ -15,9 +15,9 @@ _CLAIMED = ("persistentVolumeClaim", "ephemeral")
 def validate(
     container: Object, volumes: list[Object], mountable: set[str], path: str, errors: ErrorList
 ) -> None:
-    """Validate mounts and devices, which must not conflict.
+    """Validate a container's volume mounts and devices, which must not conflict.
 
-    `mountable` has the names of the `volumes` that are valid.
+    `mountable` holds the names of the pod's valid volumes.
     """
     mounts, devices = container.get("volumeMounts") or [], container.get("volumeDevices") or []
     if mounts:
@@ -111,7 +111,7 @@ def _options(mount: Object, path: str, errors: ErrorList) -> None:
 def _devices(
     devices: list[Object], volumes: set[str], claimed: set[str], path: str, errors: ErrorList
 ) -> None:
-    """Require each device to refer to a different claim volume."""
+    """Require each volume device to refer to a different PersistentVolumeClaim volume."""
     names: set[str] = set()
     places: set[str] = set()
     for at, device in enumerate(devices):

@@ -22,8 +22,9 @@ MAX_DRIVER_NAME = 63
 
 
 def validate_one(holder: Object, rules: Mapping[str, Rule], path: str, errors: ErrorList) -> str:
-    """Require exactly one source, validate the first in the order of `rules`, and return its
-    name.
+    """Require exactly one volume source, validate it and return its name.
+
+    If several sources are set, only the first in the order of `rules` is validated.
     """
     given = [name for name, value in holder.items() if value is not None and name in rules]
     if not given:

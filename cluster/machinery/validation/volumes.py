@@ -1,4 +1,4 @@
-"""Volumes of pods."""
+"""Validates the volumes of pods."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ __all__ = ["SOURCES", "validate", "validate_claim_names", "validate_mounts"]
 
 
 def validate(volumes: list[Object], path: str, errors: ErrorList) -> set[str]:
-    """The volumes of a pod; returns the names of the valid ones, which alone can be mounted."""
+    """Validate a pod's volumes, and return the names of the valid ones, which can be mounted."""
     names: set[str] = set()
     for at, volume in enumerate(volumes):
         known = len(errors)

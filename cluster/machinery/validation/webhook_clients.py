@@ -9,7 +9,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def validate(config: Object, path: str, errors: ErrorList) -> None:
-    """A WebhookClientConfig."""
+    """Validate a WebhookClientConfig, which must have either a URL or a Service."""
     url, service = config.get("url"), config.get("service")
     if (url is None) == (service is None):
         errors.required(path, "exactly one of url or service is required")

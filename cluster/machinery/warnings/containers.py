@@ -7,7 +7,7 @@ from cluster.machinery.warnings.found import Object, WarningList
 
 
 def validate(spec: Object, path: str, found: WarningList) -> None:
-    """All containers of a pod's spec."""
+    """Add the warnings for all containers of a pod spec."""
     ports: list[tuple[str, Object]] = []
     for own, container in containers_of(spec, path):
         resources = container.get("resources") or {}

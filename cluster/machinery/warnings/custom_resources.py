@@ -1,4 +1,4 @@
-"""Warnings about custom resources and their definitions. An update only gets new warnings."""
+"""Warnings about custom resources and CRDs. An update reports only the problems that it adds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Collecting warnings."""
+"""Collects the warnings about an object."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_WARNINGS = 256
 
 
 class WarningList(list[str]):
-    """The warnings so far."""
+    """A bounded list of warning messages."""
 
     def add(self, path: str, text: str) -> None:
         """Add a warning about one field."""

@@ -16,7 +16,7 @@ _MANAGED_SLICES = (
 
 
 def of_service(service: Object, found: WarningList) -> None:
-    """Fields that have no effect, or are deprecated."""
+    """Warn about Service fields that are deprecated or have no effect."""
     spec = service.get("spec") or {}
     if _HINTS in (service["metadata"].get("annotations") or {}):
         found.append(f"annotation {_HINTS} is deprecated, please use {_MODE} instead")
@@ -62,7 +62,7 @@ def _external(spec: Object, found: WarningList) -> None:
 
 
 def _is_managed(obj: Object, by: tuple[str, tuple[str, ...]]) -> bool:
-    """Return whether a built-in controller manages the object. Those get no warnings."""
+    """Return whether a built-in controller manages the object. Such objects get no warnings."""
     return (obj["metadata"].get("labels") or {}).get(by[0]) in by[1]
 
 

@@ -52,7 +52,7 @@ def claim_spec(spec: Object, path: str, found: WarningList) -> None:
 
 
 def _files(volume: Object) -> Iterator[tuple[str, list[_File]]]:
-    """Yield each source's name for warnings, with the files that it lists."""
+    """Yield each volume source's display name, with the file paths that the source defines."""
     for name, title, key in (
         ("configMap", "ConfigMap", "name"),
         ("secret", "Secret", "secretName"),

@@ -1,4 +1,4 @@
-"""IP addresses and ranges of them (Kubernetes's ip and cidr libraries)."""
+"""The Kubernetes CEL libraries for IP addresses and CIDR ranges."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Ip:
 
 @dataclass(frozen=True)
 class Cidr:
-    """`address` may have bits beyond the prefix."""
+    """A CIDR value. `address` is not masked, so it may have host bits set."""
 
     address: Address
     network: Network

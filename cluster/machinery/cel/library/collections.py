@@ -1,4 +1,4 @@
-"""Lists as Kubernetes extends them, and sets (cel-go's ext.Sets)."""
+"""The Kubernetes CEL list library, and the set functions of cel-go's ext.Sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Formats of names and values (Kubernetes's format library)."""
+"""The Kubernetes CEL format library, which validates names and other strings."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Format:
 
 
 def _prefix(check: Check) -> Check:
-    """Adapt a check to prefixes, which may end in a dash because a generated suffix follows."""
+    """Adapt a name validator to `generateName` prefixes, which may end in a dash."""
 
     def masked(text: str) -> list[str]:
         return check(text[:-1] + "a" if text.endswith("-") else text)

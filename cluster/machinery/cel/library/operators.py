@@ -1,4 +1,4 @@
-"""Operators: arithmetic with 64 bits, comparisons, indexes, membership."""
+"""The CEL operators: 64-bit arithmetic, comparison, indexing and membership."""
 
 from __future__ import annotations
 
@@ -52,7 +52,11 @@ def _divide_doubles(a: float, b: float) -> float:
 
 
 def add_lists(a: list[Any], b: list[Any]) -> list[Any]:
-    """Concatenate lists. Sets are united, and items of a map list replace those with equal keys."""
+    """Concatenate two lists, according to the list type of the first.
+
+    For a set, the result is the union. For a map list, new items replace existing items with the
+    same keys.
+    """
     if isinstance(a, SetList):
         walk = Walk()
         known = set(map(walk.fingerprint, a))

@@ -1,4 +1,4 @@
-"""Optional values."""
+"""The CEL library for optional values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Quantities: exact amounts with suffixes (Kubernetes's quantity library)."""
+"""The Kubernetes CEL library for resource quantities, such as `500m` or `1Gi`."""
 
 from __future__ import annotations
 

@@ -32,7 +32,11 @@ SPACES = (
 
 
 class Room:
-    """Limits the size of a result. The cost model does not count values that are shared."""
+    """Limits the size of a string function's result.
+
+    The cost limit alone is not enough, because it does not count repeated references to a shared
+    value.
+    """
 
     def __init__(self) -> None:
         self._left, self._parts = MAX_TEXT, MAX_PARTS
@@ -43,7 +47,7 @@ class Room:
             raise EvaluationError(f"the text is longer than {MAX_TEXT} characters")
 
     def part(self) -> None:
-        """Count one more formatted item or entry."""
+        """Count a formatted list item or map entry. Raises EvaluationError beyond the limit."""
         self._parts -= 1
         if self._parts < 0:
             raise EvaluationError(f"more than {MAX_PARTS} values to format")

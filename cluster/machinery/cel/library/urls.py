@@ -1,4 +1,4 @@
-"""URLs as Go's net/url reads them (Kubernetes's urls library)."""
+"""The Kubernetes CEL URL library, which parses URLs like Go's net/url."""
 
 from __future__ import annotations
 
