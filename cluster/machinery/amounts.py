@@ -126,7 +126,7 @@ def _take_over(old: Any, new: Any, keys: Iterable[Any]) -> None:
 
 
 def _pairs(before: Any, after: Any, container: str) -> Iterable[tuple[Object, Object]]:
-    """Return the pairs of structs at the same index or key."""
+    """Pair up the old and new structs that have the same list index or map key."""
     if not container:
         return [(before, after)]
     return [(before[key], after[key]) for key in _shared(before, after)]

@@ -16,7 +16,7 @@ Named = Resource | str
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """Why a field was rejected. Reasons and messages are those of upstream's field.Error."""
+    """The reason why a field was rejected, with the wording of upstream's field.Error."""
 
     reason: str
     message: str

@@ -19,7 +19,7 @@ ALWAYS_ALLOWED = ("/healthz", "/livez", "/readyz")
 
 
 class Superusers:
-    """Allows everything to members of system:masters, regardless of roles."""
+    """Allows every request from a member of system:masters, regardless of roles."""
 
     async def decide(self, asked: Attributes) -> Decision:
         return Decision(ALLOW) if MASTERS_GROUP in asked.user.groups else NONE

@@ -156,7 +156,7 @@ class RoleIndex:
         return keys.key(self._caches["roles"].resource, namespace, ref["name"])
 
     def grants(self, user: User, namespace: str) -> Iterator[Grant]:
-        """Yield a user's cluster-wide grants, and those in the namespace if one is given."""
+        """Yield the ClusterRoleBindings of a user, and the user's RoleBindings in `namespace`."""
         for subject in (("User", user.name), *(("Group", group) for group in user.groups)):
             for grant in self._by_subject.get(subject, {}).values():
                 if not grant.namespace or (namespace and grant.namespace == namespace):

@@ -93,7 +93,10 @@ class Definitions:
                 self._settled.set()
 
     async def _sync(self) -> None:
-        """Remove outdated CRDs and then install new ones, as names may have moved between them."""
+        """Bring the installed CRDs up to date.
+
+        Outdated CRDs are removed first, because a new CRD may reuse one of their names.
+        """
         wanted = self._wanted()
         for name, now in list(self._installed.items()):
             crd = wanted.get(name)

@@ -169,7 +169,10 @@ class Fairness:
         self._configured.pop(key.rpartition("/")[2], None)
 
     def _rebuild(self) -> None:
-        """Rebuild the levels. Unchanged levels keep their queues, and replaced ones drain."""
+        """Rebuild the priority levels from their configuration.
+
+        An unchanged level keeps its queues. A replaced level finishes its remaining requests.
+        """
         self._ordered = schemas.ordered(list(self._schemas.values()))
         self._known.clear()
         total = sum(_shares(obj) for obj in self._configured.values()) or 1

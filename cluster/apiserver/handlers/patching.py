@@ -130,7 +130,7 @@ def _doubles(request: Request, document: Object) -> tuple[str, ...]:
 
 
 def _from_yaml(body: bytes) -> Any:
-    """Parse a patch that is not JSON as a YAML object."""
+    """Parse a patch body as a YAML object after it has failed to parse as JSON."""
     if body.lstrip()[:1] in (b"{", b"[", b""):
         raise status.bad_request("error decoding patch: invalid JSON")
     return yaml_codec.decode(body)

@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default the port to 443."""
+    """Set the Service port to 443 if it is not specified."""
     default_service_port(part(obj, "spec"))
 
 

@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to allowing concurrent Jobs, and to keeping 3 successful Jobs and 1 failed Job."""
+    """Apply CronJob defaults: allow concurrent Jobs, and keep 3 successful and 1 failed Job."""
     spec = part(obj, "spec")
     default(spec, "concurrencyPolicy", "Allow")
     default(spec, "suspend", False)

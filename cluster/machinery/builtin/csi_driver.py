@@ -13,7 +13,7 @@ from cluster.machinery.validation.volume_files import lifetime
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to requiring attachment and to supporting only persistent volumes."""
+    """Apply CSIDriver defaults: attachment is required, and volumes are persistent."""
     spec = part(obj, "spec")
     spec.setdefault("attachRequired", True)
     spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")

@@ -26,7 +26,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to a rolling update of one node at a time."""
+    """Apply DaemonSet defaults, including a rolling update of one node at a time."""
     spec = default_template(obj)
     strategy = part(spec, "updateStrategy")
     default(strategy, "type", "RollingUpdate")

@@ -29,7 +29,7 @@ PROGRESS_DEADLINE_S = 600
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one replica, and to rolling updates of 25 % at a time."""
+    """Apply Deployment defaults: one replica, and rolling updates in steps of 25%."""
     spec = default_template(obj)
     default(spec, "replicas", 1)
     strategy = part(spec, "strategy")

@@ -19,7 +19,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default ports to TCP and an empty name."""
+    """Apply EndpointSlice defaults: each port uses TCP and has an empty name."""
     for endpoint in items(obj, "endpoints"):
         part(endpoint, "conditions")
     for port in items(obj, "ports"):

@@ -14,7 +14,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default ports to TCP."""
+    """Set each port's protocol to TCP if it is not specified."""
     for subset in items(obj, "subsets"):
         for port in items(subset, "ports"):
             default(port, "protocol", "TCP")

@@ -1,4 +1,4 @@
-"""Validates Events, more strictly for events.k8s.io/v1. Error paths are those of core/v1."""
+"""Validates Events, with stricter rules for events.k8s.io/v1. Errors use core/v1 field paths."""
 
 from __future__ import annotations
 

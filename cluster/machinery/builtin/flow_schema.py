@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default the precedence to 1000."""
+    """Set `matchingPrecedence` to 1000 if it is not specified."""
     default_zero(part(obj, "spec"), "matchingPrecedence", 1000)
 
 

@@ -21,7 +21,7 @@ TARGET_CPU_PERCENT = 80
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to at least one replica and, without metrics, to 80 % CPU utilization."""
+    """Apply the defaults of a v2 autoscaler: a minimum of one replica and an 80% CPU target."""
     spec = part(obj, "spec")
     default(spec, "minReplicas", 1)
     target = {"type": "Utilization", "averageUtilization": TARGET_CPU_PERCENT}

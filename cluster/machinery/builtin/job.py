@@ -26,7 +26,7 @@ MAX_INT32 = 2**31 - 1
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one completion, six retries and the template's labels."""
+    """Apply Job defaults, such as one completion and a back-off limit of six retries."""
     spec = default_template(obj)
     if spec.get("completions") is None and spec.get("parallelism") is None:
         spec["completions"] = 1

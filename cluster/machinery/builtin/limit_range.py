@@ -11,7 +11,11 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default the limit to the maximum, and the request to the limit or else the minimum."""
+    """Fill in missing container defaults.
+
+    The default limit is taken from `max`. The default request is taken from the default limit, or
+    else from `min`.
+    """
     for item in items(part(obj, "spec"), "limits"):
         if item.get("type") != "Container":
             continue

@@ -15,7 +15,10 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to all pods and to Ingress, plus Egress if there are egress rules."""
+    """Apply NetworkPolicy defaults.
+
+    The policy selects all pods. Its policy type is Ingress, and also Egress if it has egress rules.
+    """
     spec = part(obj, "spec")
     part(spec, "podSelector")
     for rule in [*items(spec, "ingress"), *items(spec, "egress")]:

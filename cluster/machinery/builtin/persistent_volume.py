@@ -18,7 +18,7 @@ from cluster.machinery.validation.field import IMMUTABLE, ErrorList, Object, spe
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to the Retain policy, the Filesystem mode and the Pending phase."""
+    """Apply PersistentVolume defaults: the Retain policy, Filesystem mode and Pending phase."""
     spec = part(obj, "spec")
     default(spec, "persistentVolumeReclaimPolicy", "Retain")
     spec.setdefault("volumeMode", "Filesystem")

@@ -20,7 +20,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to the Filesystem mode and the Pending phase."""
+    """Apply PersistentVolumeClaim defaults: Filesystem mode and the Pending phase."""
     part(obj, "spec").setdefault("volumeMode", "Filesystem")
     default(part(obj, "status"), "phase", "Pending")
 

@@ -13,7 +13,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to preempting pods of lower priority."""
+    """Set `preemptionPolicy` to PreemptLowerPriority if it is not specified."""
     default_unset(obj, "preemptionPolicy", "PreemptLowerPriority")
 
 

@@ -17,7 +17,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to 30 shares, no lending and a queue length of 50."""
+    """Apply priority level defaults, such as 30 shares, no lending and a queue length of 50."""
     spec = part(obj, "spec")
     if spec.get("type") == "Exempt":
         exempt = part(spec, "exempt")

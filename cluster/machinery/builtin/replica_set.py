@@ -22,7 +22,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one replica."""
+    """Apply ReplicaSet defaults: one replica, and the defaults of the pod template."""
     default(default_template(obj), "replicas", 1)
 
 

@@ -15,7 +15,10 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one replica, and take the labels and the selector from the template."""
+    """Apply ReplicationController defaults.
+
+    There is one replica, and the labels and the selector are copied from the template's labels.
+    """
     spec = part(obj, "spec")
     template = spec.get("template")
     if template is not None:

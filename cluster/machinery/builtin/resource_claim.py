@@ -27,7 +27,7 @@ def default_requests(spec: Object) -> None:
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one device per request."""
+    """Apply ResourceClaim defaults: each request asks for one device."""
     default_requests(part(obj, "spec"))
 
 

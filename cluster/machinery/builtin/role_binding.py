@@ -17,7 +17,7 @@ RBAC_GROUP = "rbac.authorization.k8s.io"
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default the API group of users, groups and the role to the RBAC group."""
+    """Set the missing `apiGroup` of the role and of User and Group subjects to the RBAC group."""
     default(part(obj, "roleRef"), "apiGroup", RBAC_GROUP)
     for subject in items(obj, "subjects"):
         if subject.get("kind") in ("User", "Group"):

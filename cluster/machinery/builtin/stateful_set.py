@@ -27,7 +27,7 @@ from cluster.machinery.validation.field import ErrorList, Object, spec_of
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to one replica, ordered pod management and retained claims."""
+    """Apply StatefulSet defaults: one replica, ordered pod management and retained claims."""
     spec = default_template(obj)
     default(spec, "podManagementPolicy", "OrderedReady")
     strategy = part(spec, "updateStrategy")

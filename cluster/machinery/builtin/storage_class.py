@@ -12,7 +12,7 @@ from cluster.machinery.validation.field import ErrorList, Object
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to the Delete policy and to Immediate binding."""
+    """Apply StorageClass defaults: the Delete reclaim policy and Immediate volume binding."""
     obj.setdefault("reclaimPolicy", "Delete")
     obj.setdefault("volumeBindingMode", "Immediate")
 

@@ -35,7 +35,10 @@ def default_service_port(holder: Any) -> None:
 
 
 def apply_defaults(obj: Object) -> None:
-    """Default to the Equivalent match policy, any scope, a 10 s timeout and failing closed."""
+    """Apply webhook defaults: the Equivalent match policy, a 10 s timeout and fail-closed.
+
+    Rules match resources of any scope by default.
+    """
     for webhook in items(obj, "webhooks"):
         default_selectors(webhook)
         default_unset(webhook, "failurePolicy", "Fail")

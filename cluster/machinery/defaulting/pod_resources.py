@@ -1,4 +1,4 @@
-"""Defaults pod-level resources from those of the containers."""
+"""Derives default pod-level resources from the containers' requests and limits."""
 
 from __future__ import annotations
 

@@ -144,7 +144,7 @@ def _v3(raw: Mapping[str, Any]) -> Document:
 
 
 def _v2(raw: Mapping[str, Any]) -> Document:
-    """Keep only what OpenAPI v2 can express."""
+    """Remove the parts of a schema that OpenAPI v2 cannot express."""
     found = {k: v for k, v in raw.items() if k in _V2_KEPT or k.startswith("x-kubernetes-")}
     if raw.get("nullable") or raw.get(PRESERVE):
         found.pop("items", None)

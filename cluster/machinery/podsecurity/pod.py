@@ -34,9 +34,7 @@ class Pod:
             yield from self.spec.get(part) or ()
 
     def those(self, wrong: Callable[[Mapping[str, Any]], bool]) -> list[str]:
-        """Return the names of the containers whose securityContext matches the predicate
-        `wrong`.
-        """
+        """Return the names of the containers for which `wrong(securityContext)` is true."""
         return [c["name"] for c in self.containers() if wrong(c.get("securityContext") or {})]
 
 

@@ -162,7 +162,7 @@ def standard_finalizer(name: str, path: str, errors: ErrorList) -> None:
 
 
 def validate_update(new: Object, old: Object, errors: ErrorList) -> None:
-    """Forbid changes to an object's identity, and new finalizers during deletion."""
+    """Forbid changes to identity fields such as the UID, and adding finalizers during deletion."""
     after, before = new.get("metadata") or {}, old.get("metadata") or {}
     names = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp",
              "deletionGracePeriodSeconds")  # fmt: skip

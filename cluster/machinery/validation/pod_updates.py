@@ -75,7 +75,10 @@ def _ephemeral(after: Object, before: Object, errors: ErrorList) -> None:
 
 
 def _spec(after: Object, before: Object, errors: ErrorList) -> None:
-    """Allow only changes to images, a shorter deadline and additional tolerations."""
+    """Validate a pod spec update.
+
+    It may only change images, shorten the active deadline and add tolerations.
+    """
     for name in ("containers", "initContainers"):
         if len(after.get(name) or ()) != len(before.get(name) or ()):
             errors.forbidden(f"spec.{name}", "pod updates may not add or remove containers")
@@ -169,7 +172,10 @@ def _terms(spec: Object) -> list[Object]:
 
 
 def _only_adds(new: Object, old: Object) -> bool:
-    """Return whether a term only gained requirements. An empty term must stay empty."""
+    """Return whether a node selector term changed only by gaining requirements.
+
+    An empty term must stay empty.
+    """
     parts = ("matchExpressions", "matchFields")
     if not any(old.get(part) for part in parts):
         return not any(new.get(part) for part in parts)

@@ -74,7 +74,7 @@ def _user(user: str) -> Iterator[str]:
 
 
 def host_processes(spec: Object, path: str, errors: ErrorList) -> None:
-    """Require that all containers of a pod are host processes, or none."""
+    """Require that either all or none of a pod's containers are host process containers."""
     of_pod = _host_process(spec)
     found = []
     for place, container in containers_of(spec, path):
