@@ -1,7 +1,8 @@
-"""Translates a KubeletConfiguration into the kubelet's config. Pure.
+"""Translates a KubeletConfiguration into this kubelet's settings.
 
-raykube adds the fields `shipLogs` and `shipMetrics` (`{url, format, headers, ca, period_s}`) and
-`imageCredentialProviders` (`{config, binDir}`).
+In addition to the standard fields, raykube accepts `shipLogs` and `shipMetrics` (`{url, format,
+headers, ca, period_s}`) and `imageCredentialProviders` (`{config, binDir}`). This module performs
+no I/O.
 """
 
 from __future__ import annotations

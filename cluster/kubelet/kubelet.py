@@ -161,7 +161,9 @@ class Kubelet:
             runner.end("RayGPULost", text, _LOST_GPU_GRACE_S)
 
     def _changing_amounts(self) -> tuple[Mapping[str, str], Mapping[str, str]]:
-        """Return the capacity and allocatable entries that device plugins and Ray's tasks set."""
+        """Return the capacity and allocatable amounts that vary with device plugins and Ray
+        tasks.
+        """
         capacity, allocatable = self._devices.amounts()
         if self._reservations is not None:
             own, held = amounts(self._node.allocatable), self._reservations.held_by_others
@@ -264,8 +266,10 @@ class Kubelet:
     def _images_of_volumes(
         self, data_dir: str, config: Config, events: EventRecorder
     ) -> ImageVolume:
-        """Set up image volumes. The node pulls them itself, as runtimes do not expose image
-        files.
+        """Set up image volumes.
+
+        The kubelet pulls their images itself, because container runtimes do not expose the files of
+        an image.
         """
         if self._images is not None and isinstance(images := self._runtime.images, LocalImages):
             return ImageVolume(images, self._images.access)
@@ -304,7 +308,9 @@ class Kubelet:
         return VolumeManager(data_dir, allocatable, plugins, client, self._node_now)
 
     def _drivers_changed(self) -> None:
-        """Wake all pods after a volume or device driver changed, including terminating pods."""
+        """Sync all pods, including terminating ones, after a volume or device driver has
+        changed.
+        """
         for runner in self._runners.values():
             runner.volumes_changed()
             runner.wake()
@@ -344,7 +350,7 @@ class Kubelet:
         return agent
 
     def _watch_resources(self, seams: Seams, config: Config, data_dir: str) -> None:
-        """Set up the components that let the node itself stop pods."""
+        """Set up the eviction manager and graceful node shutdown."""
 
         async def report() -> None:
             await self._agent.report()
@@ -373,7 +379,7 @@ class Kubelet:
         return statics
 
     async def _make_room(self) -> None:
-        """Free disk space by removing unused images and old container attempts."""
+        """Free disk space by removing unused images and old, exited containers."""
         for runner in list(self._runners.values()):
             await runner.drop_old_attempts(keep=1)
         if self._images is not None:
@@ -403,7 +409,7 @@ class Kubelet:
         self._tasks.keep("kubelet", self._begin, self._name)
 
     async def _begin(self) -> None:
-        """Start handling pods, but only after the API server has listed them."""
+        """Wait for the initial list of pods from the API server, and then start handling them."""
         with contextlib.suppress(TimeoutError):  # Pods do not wait for Services indefinitely.
             await wait_for(self._services.synced(), _SHORT_WAIT_S)
         await self._pods.synced()
@@ -464,7 +470,7 @@ class Kubelet:
             self._tasks.run("pod admission", self._take(pod), meta.key(pod))
 
     def _is_done(self, pod: Object) -> bool:
-        """Whether the pod is fully cleaned up here and only finalizers keep its object."""
+        """Whether the pod is fully cleaned up on this node and remains only for its finalizers."""
         metadata = pod["metadata"]
         removed = metadata.get("deletionTimestamp") and not metadata.get(
             "deletionGracePeriodSeconds"
@@ -472,7 +478,7 @@ class Kubelet:
         return bool(removed) and metadata["uid"] not in self._here()
 
     async def _take(self, pod: Object) -> None:
-        """Run a new pod if the node admits it and it still exists afterwards."""
+        """Run admission for a new pod, and start it unless it was rejected or deleted meanwhile."""
         uid = pod["metadata"]["uid"]
         admitted = await self._admission.admits(pod)
         latest = self._pods.get(meta.key(pod))
@@ -527,11 +533,11 @@ class Kubelet:
             log.warning("failed to update the CPU shares of the QoS classes: %s", error)
 
     def faults(self) -> dict[str, Fault]:
-        """Return the faults that can be injected into pods: see `actors.injection`."""
+        """Return the faults that can be injected into pods (see `actors.injection`)."""
         return self._pod_faults.faults() | self._link_faults.faults()
 
     def _refusal(self, pod: Object) -> Refusal | None:
-        """Return why node pressure or a shutdown rejects a new pod, or None."""
+        """Return why a new pod must be rejected due to node pressure or shutdown, or None."""
         return self._evictions.refusal(pod) or self._shutdown.refusal
 
     def _wake(self, uid: str) -> None:
@@ -609,7 +615,7 @@ def _certificate(folder: str, name: str, files: Mapping[str, Any]) -> Certificat
 
 
 def _with_current(files: Mapping[str, Any], kept: CertificateFile | None) -> dict[str, Any]:
-    """Return the client config with the certificate that expires last."""
+    """Return the TLS settings with the current certificate, which may have been rotated."""
     if kept is None:
         return dict(files)
     current = kept.current()

@@ -30,7 +30,7 @@ from cluster.machinery.meta import Object
 
 @dataclass
 class Node:
-    """The facilities of a node that its pods use."""
+    """The node-level clients, managers and settings that pod runners use."""
 
     name: str
     ips: Sequence[str]

@@ -1,4 +1,4 @@
-"""The settings of a kubelet. `configuration` derives many from a KubeletConfiguration."""
+"""The settings of a kubelet. Many can be set from a KubeletConfiguration (see `configuration`)."""
 
 from __future__ import annotations
 

@@ -57,12 +57,12 @@ async def join_network(config: Config, data_dir: str) -> None:
 
 
 def node_ips(config: Config) -> Sequence[str]:
-    """Return the node's addresses. For the second IP family, its pod gateway is used."""
+    """Return the node's IP addresses. With dual-stack, the second is its pod gateway address."""
     return [config["node_ip"], *gateways(config["pod_cidr"])[1:]]
 
 
 def resolvers(config: Config) -> Sequence[str]:
-    """Return the candidate files for `resolv_conf`, where "" means none."""
+    """Return the host's resolv.conf files to try. An empty `resolv_conf` setting means none."""
     wanted = config["resolv_conf"]
     if wanted is None:
         return sandbox.RESOLVERS
@@ -116,14 +116,17 @@ def shippers(
 
 
 def swap(config: Config, groups: Tree | None) -> Swap | None:
-    """Return the node's swap, or None unless it is enabled and cgroup v2 can limit it."""
+    """Return the node's swap capacity, or None if swap is disabled or cgroup v2 is unavailable."""
     if not config["may_swap"] or groups is None or groups.version != 2:
         return None
     return Swap(node_usage.memory()[0], node_usage.swap()[0])
 
 
 def cpus(config: Config, data_dir: str) -> CpuManager | None:
-    """Build the CPU manager, or return None if it was never used. Raises ValueError."""
+    """Build the CPU manager, or return None if the static policy has never been enabled.
+
+    Raises ValueError for invalid settings.
+    """
     numa.check(config["alignment"])
     settings = CpuSettings(**(config["cpu_manager"] or {}))
     record = os.path.join(data_dir, cpu_manager.FILE)
@@ -157,7 +160,7 @@ def pod_groups(
 
 @dataclass(frozen=True)
 class NodeImages:
-    """The image components of a node whose runtime has images."""
+    """A node's image puller, pull policy manager and image garbage collector."""
 
     access: ImageAccess
     manager: ImageManager

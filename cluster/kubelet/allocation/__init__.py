@@ -1,1 +1,1 @@
-"""The CPU and memory of pods: limits, in-place resize, and reservations in Ray."""
+"""Allocates CPU and memory to pods: limits, in-place resize, and reservations in Ray."""

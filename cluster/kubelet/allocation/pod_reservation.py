@@ -1,4 +1,4 @@
-"""One pod's reservation in Ray: when it is made, and what the pod's events and environment say."""
+"""Reserves one pod's resources in Ray, reports failures as events, and exposes its GPUs."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ from cluster.machinery.meta import Object
 
 RETRY_S = 1.0
 _MOVE_AFTER_S = 30.0
-"""How long a pod waits on a full host before its controller gets to replace it."""
+"""How long a pod waits on a full host before it fails, so that its controller can replace it."""
 _VISIBLE = "CUDA_VISIBLE_DEVICES"
 _ALL_GPUS = "nvidia.com/gpu=all"
-"""CUDA numbers the devices that it finds, so Ray's IDs are right only if it finds all of them."""
+"""CUDA numbers only the devices that it can see, so Ray's IDs are valid only if it sees all."""
 
 
 class PodReservation:
-    """Does nothing on a node that does not share resources with Ray."""
+    """One pod's resource reservation in Ray.
+
+    If the node does not share resources with Ray, all methods do nothing.
+    """
 
     def __init__(
         self,
@@ -52,7 +55,10 @@ class PodReservation:
         return problem
 
     async def resize_refusal(self, pod: Object) -> Refusal | None:
-        """Reserve what a resize adds, if the node itself has room for it."""
+        """Reserve the additional resources for a resize, provided that they fit on the node.
+
+        Return a reason and message if Ray cannot grant them, which defers the resize.
+        """
         error = None if self._node.refusal(pod) else await self._reserve(pod)
         self.defers_resize = error is not None
         return ("Deferred", f"Failed to reserve resources in Ray: {error}") if error else None
@@ -75,7 +81,11 @@ class PodReservation:
 
 
 def with_gpus(node: Node, pod: Object, spec: ContainerSpec) -> ContainerSpec:
-    """Give a container its GPUs, and hide Ray's GPUs from a container that has no devices."""
+    """Add a container's reserved GPUs to its spec.
+
+    If the container has no GPUs and its pod has no other devices, hide the GPUs that Ray manages
+    from it.
+    """
     if node.reservations is None or ray_resources.GPU not in node.reservations.capacity:
         return spec
     gpus = ray_resources.gpus_of_container(pod, spec.name, node.reservations.gpus(spec.pod_uid))

@@ -1,4 +1,7 @@
-"""Converts between Ray's resources and a node's, and plans reservations. Pure."""
+"""Converts between Ray and Kubernetes resource amounts, and plans reservations.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from cluster.machinery import quantity
 from cluster.machinery.meta import Object
 
 Amounts = Mapping[str, int]
-"""By Kubernetes' names: millicores of cpu, bytes of memory, and whole units of the rest."""
+"""Amounts by Kubernetes resource name: CPU in millicores, memory in bytes, others in units."""
 
 PREFIX = "ray.io/"
 GPU = f"{PREFIX}GPU"
@@ -28,7 +31,10 @@ def extended(resources: Mapping[str, float]) -> dict[str, str]:
 
 
 def from_ray(resources: Mapping[str, float]) -> dict[str, int]:
-    """Round Ray's amounts down. Labels that Ray keeps as resources ("node:IP") are left out."""
+    """Convert Ray's resources to Kubernetes names and units, rounding down.
+
+    Pseudo-resources that Ray uses as labels, such as "node:IP", are omitted.
+    """
     return {
         _BUILT_IN.get(name, PREFIX + name): int(amount * _scale(name) + _PRECISION)
         for name, amount in resources.items()
@@ -43,7 +49,10 @@ def to_ray(amounts: Amounts) -> dict[str, float]:
 
 
 def reservable(requests: Amounts) -> Amounts:
-    """Leave out what Ray does not account for, such as disk space and device plugins' devices."""
+    """Return the requests that Ray can reserve.
+
+    Resources that Ray does not track, such as disk space and device plugin resources, are omitted.
+    """
     built_in = _BUILT_IN.values()
     return {name: n for name, n in requests.items() if name in built_in or name.startswith(PREFIX)}
 
@@ -72,15 +81,16 @@ def together(parts: Iterable[Amounts]) -> dict[str, int]:
 
 
 def excess(amounts: Amounts, over: Amounts) -> dict[str, int]:
-    """Subtract `over` from `amounts`, and keep the positive results."""
+    """Subtract `over` from `amounts`, and return only the resources with a positive remainder."""
     return {name: left for name, n in amounts.items() if (left := n - over.get(name, 0)) > 0}
 
 
 def next_release(groups: Mapping[str, Amounts], surplus: Amounts) -> tuple[str, Amounts] | None:
-    """Choose the group to release, and the part of it that must be reserved again first.
+    """Choose the next placement group to release, or return None if there is no surplus.
 
-    Ray cannot shrink a group. Prefer a group that is all surplus, and of those the one that returns
-    the most, which is the group of the pod that has just stopped. None: there is no surplus.
+    Ray cannot shrink a placement group, so the result includes the part of the group that is still
+    needed and must first be reserved again. Groups that are entirely surplus are preferred, and
+    among them the group that frees the most, which is normally that of the pod that just stopped.
     """
 
     def rank(group: str) -> tuple[bool, float]:
@@ -96,8 +106,11 @@ def next_release(groups: Mapping[str, Amounts], surplus: Amounts) -> tuple[str, 
 
 
 def gpus_of_container(pod: Object, name: str, gpus: Sequence[str]) -> Sequence[str]:
-    """Divide a pod's GPUs. Sidecars and app containers each get their own; an init container
-    reuses those of the app containers, which have not started yet."""
+    """Return the GPUs of a pod that belong to the named container.
+
+    Each sidecar and app container gets its own GPUs. An init container reuses the GPUs of the app
+    containers, which have not started yet.
+    """
     first = 0
     sidecars = filter(pod_worker.is_sidecar, pod_worker.init_containers(pod))
     for container in [*sidecars, *pod_worker.app_containers(pod)]:
@@ -113,7 +126,7 @@ def _gpu_count(container: Object) -> int:
 
 
 def is_replaced_elsewhere(pod: Object) -> bool:
-    """Return whether a controller replaces this pod, on any node and at no cost, if it fails."""
+    """Whether the pod's controller would replace it on any node, without penalty, if it failed."""
     owners = pod["metadata"].get("ownerReferences") or ()
     kinds = ("ReplicaSet", "StatefulSet", "ReplicationController")
     return any(owner.get("controller") and owner["kind"] in kinds for owner in owners)

@@ -1,8 +1,9 @@
-"""Keeps the requests of a node's pods reserved in Ray. See docs/ray-resources.md.
+"""Reserves the resource requests of a node's pods in Ray. See docs/ray-resources.md.
 
-A claim is what one pod may use; claims are saved before a container starts. Ray holds groups. CPU,
-memory and custom resources are pooled: the groups together cover the sum of the claims. Each GPU is
-a group of its own, because a pod needs the same device for as long as it runs.
+A claim records the resources that one pod may use, and is saved before the pod's containers start.
+In Ray, the claims are backed by placement groups. CPU, memory and custom resources are pooled, so
+the groups together cover the sum of the claims. Each GPU has its own group, because a pod needs the
+same device for as long as it runs.
 
 Releasing or shrinking a claim never waits for Ray. A background loop returns the surplus.
 """
@@ -30,7 +31,7 @@ log = logging.getLogger(__name__)
 
 _FILE = "ray-reservations.json"
 _SAMPLE_S = 2.0
-"""How often to read what Ray's tasks hold."""
+"""How often to sample the resources that Ray's tasks are using."""
 _FRESH_S = 0.2
 """A sample of this age is recent enough to refuse a pod."""
 _AUDIT_S = 300.0
@@ -38,7 +39,10 @@ _AUDIT_S = 300.0
 
 
 class RayHost(Protocol):
-    """See `actors.hosts.ray_reservations.HostReservations`."""
+    """The interface for reserving one host's resources in Ray.
+
+    It is implemented by `actors.hosts.ray_reservations.HostReservations`.
+    """
 
     async def total(self) -> Mapping[str, float]: ...
     async def available(self) -> Mapping[str, float] | None: ...
@@ -61,7 +65,7 @@ class HostFull(NotReserved):
 @dataclass(frozen=True)
 class Claim:
     amounts: Amounts
-    """Without GPUs."""
+    """The claimed resources, excluding GPUs."""
     gpus: Mapping[str, str]
     """The group that holds each GPU, by device ID."""
 
@@ -70,8 +74,11 @@ _NOTHING = Claim({}, {})
 
 
 def _saved_claims(data_dir: str) -> dict[str, Claim]:
-    """Read the claims. The file is written without fsync, which would delay every pod start: only
-    a crash of the host can damage it, and no pod survives that."""
+    """Read the saved resource claims from disk, ignoring a damaged file.
+
+    The file is written without fsync, which would delay every pod start. Only a host crash can
+    damage it, and no pod survives such a crash.
+    """
     try:
         saved = records.read_json(data_dir, _FILE) or {}
     except ValueError as error:
@@ -81,7 +88,10 @@ def _saved_claims(data_dir: str) -> dict[str, Claim]:
 
 
 class Reservations:
-    """`gpu_lost(uid, device)` is called when Ray has given a pod's GPU to another owner."""
+    """Manages the Ray reservations for all pods of a node.
+
+    The callback `gpu_lost(uid, device)` is called when Ray has given a pod's GPU to another owner.
+    """
 
     def __init__(
         self, ray: RayHost, clock: Clock, data_dir: str, gpu_lost: Callable[[str, str], None]
@@ -97,7 +107,7 @@ class Reservations:
         self._tasks = Tasks(clock)
 
     async def start(self, is_running: Callable[[str], bool]) -> None:
-        """Adopt the groups of the previous kubelet. Raises HostUnavailable."""
+        """Take over the previous kubelet's placement groups. Raises HostUnavailable."""
         total = ray_resources.from_ray(await self._ray.total())
         self.capacity = {"cpu": 0, "memory": 0} | {name: n for name, n in total.items() if n}
         async with self._exclusive():
@@ -108,7 +118,7 @@ class Reservations:
         self._tasks.keep("ray reservations", self._run)
 
     async def stop(self) -> None:
-        """The groups stay, as the containers do."""
+        """Stop reconciling. The reservations are kept, because the containers keep running."""
         await self._tasks.stop()
 
     def uids(self) -> set[str]:
@@ -118,9 +128,11 @@ class Reservations:
         return list(self._claims.get(uid, _NOTHING).gpus)
 
     async def reserve(self, uid: str, requests: Amounts) -> None:
-        """Raise a pod's claim to its requests. Raises NotReserved and leaves the claim unchanged.
+        """Increase a pod's reservation to cover its requests.
 
-        A claim that covers the requests needs no call to Ray, so containers restart without it.
+        On failure, this raises NotReserved and leaves the reservation unchanged. If the reservation
+        already covers the requests, Ray is not called, so containers can restart while Ray is
+        unavailable.
         """
         claim = self._claims.get(uid, _NOTHING)
         more = excess(ray_resources.reservable(requests), claim.amounts)
@@ -136,7 +148,10 @@ class Reservations:
             self._changed.set()  # A failed attempt may have left a surplus.
 
     def shrink(self, uid: str, requests: Amounts) -> None:
-        """Lower a pod's claim to its requests, once the kernel enforces them."""
+        """Reduce a pod's reservation to its requests.
+
+        Call this after the new limits are enforced.
+        """
         claim = self._claims.get(uid, _NOTHING)
         if surplus := excess(claim.amounts, requests):
             smaller = replace(claim, amounts=excess(claim.amounts, surplus))
@@ -144,7 +159,7 @@ class Reservations:
             self._changed.set()
 
     def release(self, uid: str) -> None:
-        """Drop a pod's claim, once none of its containers can run."""
+        """Release a pod's reservation. Call this only when none of its containers can run."""
         if self._claims.pop(uid, None) is not None:
             self._changed.set()
             try:
@@ -158,7 +173,10 @@ class Reservations:
 
     @contextlib.asynccontextmanager
     async def _exclusive(self) -> AsyncIterator[None]:
-        """Lock the groups. A failed call has an unknown outcome, so they are listed after one."""
+        """Hold the lock on the placement groups, refreshing the cached list if it is stale.
+
+        The list is also refreshed after a failed call to Ray, whose outcome is unknown.
+        """
         async with self._lock:
             try:
                 if self._clock.now() - self._audited_s > _AUDIT_S:
@@ -188,7 +206,11 @@ class Reservations:
         self._save(self._claims | {uid: Claim(together([old.amounts, more]), {**old.gpus, **gpus})})
 
     async def _check_room(self, amounts: Amounts) -> None:
-        """Raise HostFull without creating a group: Ray reports a full host only by a timeout."""
+        """Raise HostFull if the host lacks these resources.
+
+        This is checked before a placement group is created, because Ray itself reports a full host
+        only by timing out.
+        """
         if excess(amounts, self._free()) and self._clock.now() - self._sampled_s > _FRESH_S:
             await self._sample()
         if lacking := excess(amounts, self._free()):
@@ -229,7 +251,7 @@ class Reservations:
         return excess(self._claimed(), self._pooled())
 
     def _lost_gpus(self) -> dict[str, str]:
-        """Return the pod's UID for each claimed device whose group no longer exists."""
+        """Map each claimed GPU whose placement group no longer exists to its pod's UID."""
         return {
             device: uid
             for uid, claim in self._claims.items()
@@ -256,7 +278,7 @@ class Reservations:
                 timer.cancel()
 
     async def _reconcile(self) -> None:
-        """Make the groups match the claims."""
+        """Create and release placement groups until they match the pods' resource claims."""
         if self._clock.now() - self._sampled_s >= _SAMPLE_S / 2:
             await self._sample()  # Before any change: Ray's report lags behind changes.
         await self._restore_gpus()
@@ -281,10 +303,10 @@ class Reservations:
             await self._remove(group)
 
     async def _restore_gpus(self) -> None:
-        """Reserve the devices of running pods again after Ray has lost their groups.
+        """Reserve the GPUs of running pods again after Ray has lost their placement groups.
 
-        Ray does not take requests for a certain device, so free GPUs are taken until the right ones
-        are among them. The caller releases the others.
+        Ray cannot reserve a specific device, so free GPUs are reserved one by one until the
+        required GPUs are among them. The caller releases the others.
         """
         if self._lost_gpus():
             await self._release_unused_gpus()

@@ -53,13 +53,13 @@ class Resizer:
             self._keep(self.allocated.enforced(name))
 
     def is_requested(self, pod: Object) -> bool:
-        """Return whether the pod requests other resources than it has been allocated."""
+        """Whether the pod's requested resources differ from its allocated resources."""
         return self.allocated is not None and resizing.is_asked(pod, self.allocated)
 
     def allot(self, pod: Object, refusal: tuple[str, str] | None = None) -> bool:
-        """Allocate what the pod requests, unless the node or `refusal` forbids it.
+        """Allocate the pod's requested resources, unless they do not fit or `refusal` is given.
 
-        Return whether the allocation or the reason for deferring it has changed.
+        Return whether the allocation, or the reason for deferring it, has changed.
         """
         if self.allocated is None:
             return False
@@ -98,7 +98,7 @@ class Resizer:
         return again
 
     def _loosen(self, pod: Object) -> None:
-        """Lift the pod's limits first, because a container's may never exceed them."""
+        """Temporarily remove the pod's cgroup limits, which container limits may never exceed."""
         if self._groups is not None:
             self._groups.refuse_less_than_used(pod)
             self._groups.loosen(self._uid)

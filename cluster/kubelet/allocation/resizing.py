@@ -1,7 +1,8 @@
-"""In-place resize (KEP-1287): allocated and requested resources, and conditions. Pure.
+"""Tracks allocated resources and conditions for in-place pod resize (KEP-1287).
 
-The kubelet first allocates the requests (`AllocatedResources.given`) and then has the kernel
-enforce them (`.actual`). Both are saved to disk, so that they survive a kubelet restart.
+The kubelet first allocates the requests (`AllocatedResources.given`) and then applies them to the
+cgroups (`AllocatedResources.actual`). Both are saved to disk, so that they survive a kubelet
+restart. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -27,10 +28,11 @@ _PARTS = {"requests": "requests", "limits": "limits", _INHERITED: "limits"}
 
 @dataclass(frozen=True)
 class AllocatedResources:
-    """Resources by container name, and WHOLE.
+    """A pod's allocated (`given`) and enforced (`actual`) resources.
 
-    `pending` is (reason, message) while a request is not allocated. `error` says why the kernel
-    does not enforce the allocation yet.
+    Both are keyed by container name, with pod-level resources under the key `WHOLE`. `pending`
+    holds a reason and message while a resize cannot be allocated. `error` explains why the
+    allocation is not enforced yet.
     """
 
     given: Mapping[str, Object] = field(default_factory=dict)
@@ -54,7 +56,10 @@ class AllocatedResources:
         return [n for n, given in self.given.items() if not same(given, self._has(n, given))]
 
     def _has(self, name: str, given: Object) -> Object:
-        """Return the actual resources. Pod-level resources may be added later; containers not."""
+        """Return the enforced resources of a container, defaulting to its allocation.
+
+        Pod-level resources default to empty instead, because a resize can add them later.
+        """
         return self.actual.get(name, {} if name == WHOLE else given)
 
     def enforced(self, name: str) -> AllocatedResources:
@@ -74,7 +79,7 @@ def asked(pod: Object) -> dict[str, Object]:
 
 
 def _with_inherited(own: Object, whole: Object | None) -> Object:
-    """Add the pod-level limits that apply to a container without its own."""
+    """Add the pod-level limit for each resource that the container does not limit itself."""
     limits, of_pod = own.get("limits") or {}, (whole or {}).get("limits") or {}
     more = {n: of_pod[n] for n in _NAMES if n in of_pod and n not in limits}
     return {**own, _INHERITED: more} if more else own
@@ -86,7 +91,7 @@ def own(resources: Object) -> Object:
 
 
 def same(one: Object, other: Object) -> bool:
-    """Compare cpu and memory by value, regardless of notation."""
+    """Whether two resource specs have equal CPU and memory values, regardless of notation."""
     return _amounts(one) == _amounts(other)
 
 
@@ -114,7 +119,10 @@ def as_given(pod: Object, allocated: AllocatedResources | None) -> Object:
 
 
 def with_resources(pod: Object, resources: Mapping[str, Object]) -> Object:
-    """Return the pod with these resources, keyed by container name and WHOLE."""
+    """Return a copy of the pod with its resources replaced.
+
+    `resources` is keyed by container name, with pod-level resources under the key `WHOLE`.
+    """
     spec = {name: value for name, value in pod["spec"].items() if name != "resources"}
     if WHOLE in resources:
         spec["resources"] = resources[WHOLE]

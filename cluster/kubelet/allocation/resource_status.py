@@ -1,4 +1,7 @@
-"""Builds the resource fields in the status of a pod and its containers. Pure."""
+"""Builds the resource fields in the status of a pod and its containers.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,9 @@ def of_container(name: str, allocated: AllocatedResources | None) -> Object:
 
 
 def of_pod(pod: Object, allocated: AllocatedResources | None) -> Object:
-    """Return the pod-level `resources` and `allocatedResources`.
+    """Return the pod-level `resources` and `allocatedResources` status fields.
 
-    `pod` must have its allocated resources.
+    The spec of `pod` must contain the allocated resources, not the requested ones.
     """
     actual = resizing.with_resources(pod, allocated.actual) if allocated else pod
     limits = _total(actual["spec"], "limits")

@@ -1,4 +1,7 @@
-"""Derives a container's CPU shares, quota and OOM score from its requests and limits. Pure."""
+"""Derives a container's CPU shares, quota and OOM score from its requests and limits.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ _CRITICAL_PRIORITY = 2_000_000_000
 
 @dataclass(frozen=True)
 class Swap:
-    """The memory and swap of a node with LimitedSwap."""
+    """The memory and swap capacity of a node whose swap behaviour is LimitedSwap."""
 
     memory_bytes: int
     swap_bytes: int
@@ -34,9 +37,10 @@ class Swap:
 def of_container(
     pod: Object, container: Object, allocatable: Mapping[str, str], swap: Swap | None = None
 ) -> Resources:
-    """Return a container's resources. `allocatable` is the node's; only its memory is used.
+    """Compute the CPU and memory settings for a container.
 
-    Pod-level limits apply where the container has none.
+    Pod-level limits apply if the container has no limits of its own. `allocatable` is the node's
+    allocatable resources, of which only memory is used.
     """
     given = container.get("resources") or {}
     whole = (pod["spec"].get("resources") or {}).get("limits") or {}
@@ -53,7 +57,7 @@ def of_container(
 
 
 def _oom_score_adj(pod: Object, container: Object, allocatable: Mapping[str, str]) -> int:
-    """Return the OOM score adjustment from the QoS class and memory request, as upstream."""
+    """Compute oom_score_adj from the QoS class and memory request, as the upstream kubelet does."""
     kind = (pod.get("status") or {}).get("qosClass") or qos.class_of(pod["spec"])
     if kind == "Guaranteed" or (pod["spec"].get("priority") or 0) >= _CRITICAL_PRIORITY:
         return GUARANTEED_OOM_ADJ

@@ -1,7 +1,7 @@
 """Detects which cgroups a node can use on this host, by trying to create them.
 
-With v1, the node's cgroups are below this process's cgroup or its nearest usable ancestor. For v2,
-see `is_delegated`.
+With cgroup v1, the node's cgroups are created below this process's cgroup or its nearest usable
+ancestor. With cgroup v2, delegated cgroups are preferred (see `is_delegated`).
 """
 
 from __future__ import annotations
@@ -29,8 +29,9 @@ _ROUNDS = 100
 def open_tree(data_dir: str, *, at_top: bool = False) -> Tree | None:
     """Return the node's existing cgroup tree or a new one, or None if none can be created.
 
-    The tree is recorded (RECORD), so it stays the same wherever the kubelet is restarted from. With
-    `at_top`, it is directly below the root, where other programs find it by `Tree.name`.
+    The tree's location is saved to disk, so a restarted kubelet finds it even from a different
+    cgroup. If `at_top` is set, the tree is created directly below the root cgroup, where other
+    programs can find it by `Tree.name`.
     """
     known = recorded(data_dir)
     if known is not None and known.exists(""):
@@ -64,7 +65,7 @@ def _with_cpusets_v2(tree: Tree) -> Tree:
 
 
 def _with_cpusets_v1(tree: Tree) -> Tree | None:
-    """Add the v1 cpuset hierarchy, below this process's cgroup like the others."""
+    """Add the v1 cpuset hierarchy to the tree, rooted below this process's cpuset cgroup."""
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
         mounted = [each for each in _cgroup_mounts(file.read()) if "cpuset" in each[3]]
     with open("/proc/self/cgroup", encoding="utf-8") as file:
@@ -78,7 +79,11 @@ def _with_cpusets_v1(tree: Tree) -> Tree | None:
 
 
 def _everywhere(tree: Tree | None, name: str) -> Tree | None:
-    """Add all v1 hierarchies, so that the cgroups that runtimes create there are removed too."""
+    """Extend a tree to all mounted v1 hierarchies.
+
+    Container runtimes create cgroups in every hierarchy, and those cgroups must be removed with the
+    tree.
+    """
     if tree is None or tree.version != 1:
         return tree
     with open("/proc/self/mountinfo", encoding="utf-8") as file:
@@ -140,7 +145,11 @@ def _candidates(mount: str, shown: str, own: str) -> Iterator[str]:
 
 
 def _detect_v1(name: str, mounted: list[Mounted], paths: dict[str, str]) -> Tree | None:
-    """Build a v1 tree, or return None without memory and pids, which v2 may then have."""
+    """Create a cgroup v1 tree.
+
+    Return None if the memory or pids controller is unusable, because cgroup v2 may provide it
+    instead.
+    """
     roots = {}
     for controller in CONTROLLERS:
         for mount, shown, kind, options in mounted:
@@ -204,10 +213,11 @@ def _usable_v2(folder: str, name: str) -> Tree | None:
 
 
 def by_preference(folders: Iterable[str]) -> list[str]:
-    """Order our cgroup and its ancestors (given nearest first) by preference.
+    """Sort this process's cgroup and its ancestors by how well they suit as the tree's parent.
 
-    Delegated cgroups come first. The rest follow from the root down, because the root is not
-    removed when a login session or service stops.
+    `folders` lists the nearest cgroup first. In the result, delegated cgroups come first. The
+    others follow from the root down, because the root is not removed when a login session or
+    service stops.
     """
     found = list(folders)
     ours = [folder for folder in found if is_delegated(folder)]
@@ -215,7 +225,11 @@ def by_preference(folders: Iterable[str]) -> list[str]:
 
 
 def is_delegated(folder: str) -> bool:
-    """Whether a cgroup is delegated. A container's root is; the host's has no cgroup.type."""
+    """Whether a v2 cgroup is delegated, so that this process may create children in it.
+
+    A container's root cgroup counts as delegated. The host's root, which has no `cgroup.type` file,
+    does not.
+    """
     if os.path.ismount(folder):
         return os.path.exists(os.path.join(folder, "cgroup.type"))
     try:

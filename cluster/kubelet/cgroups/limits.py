@@ -1,6 +1,7 @@
-"""cgroup limits, and the v1 and v2 files that set them. Pure.
+"""Converts resource limits to the values of cgroup v1 and v2 files.
 
-The conversions are upstream's (pkg/kubelet/cm/helpers_linux.go) and, for v2, runc's.
+The conversions follow Kubernetes (pkg/kubelet/cm/helpers_linux.go) and, for v2, runc. This module
+performs no I/O.
 """
 
 from __future__ import annotations
@@ -15,7 +16,11 @@ UNLIMITED = -1
 
 @dataclass(frozen=True)
 class Limits:
-    """cgroup limits. None keeps a setting, and UNLIMITED removes it. The quota is per 100 ms."""
+    """The resource limits of a cgroup.
+
+    A value of None leaves the limit unchanged, and `UNLIMITED` removes it. The CPU quota applies to
+    a period of 100 ms.
+    """
 
     cpu_shares: int | None = None
     cpu_quota_us: int | None = None
@@ -54,7 +59,7 @@ def quota_us(cpu_milli: int) -> int:
 
 
 def weight(cpu_shares: int) -> int:
-    """Convert v1 cpu.shares to v2 cpu.weight: 2 becomes 1, and 262144 10000 (KEP-2254)."""
+    """Convert v1 cpu.shares (2 to 262144) to v2 cpu.weight (1 to 10000), as in KEP-2254."""
     return 1 + (cpu_shares - SHARES_MIN) * 9999 // (SHARES_MAX - SHARES_MIN)
 
 

@@ -20,10 +20,10 @@ _CLASSES = ("", "/burstable", "/besteffort")
 
 
 class PodGroups:
-    """The pod cgroups. All methods can raise OSError.
+    """Manages the cgroups of a node's pods. All methods can raise OSError.
 
-    `pids_max` is the PID limit per pod. `may_swap` allows containers a swap limit above 0.
-    `has_own_cpus` says whether a pod has exclusive CPUs and so needs no quota.
+    `pids_max` is the PID limit per pod. `may_swap` allows containers to use swap. `has_own_cpus`
+    returns whether a pod has exclusive CPUs, in which case it gets no CPU quota.
     """
 
     def __init__(
@@ -49,7 +49,11 @@ class PodGroups:
                     self._paths[name.removeprefix("pod")] = f"{ROOT}{kind}/{name}"
 
     def _swapping(self, limits: Limits) -> Limits:
-        """Leave swap to be limited per container."""
+        """Set the swap limit of a pod-level cgroup.
+
+        If swap is allowed, the pod's swap is unlimited, so that only its containers' limits apply.
+        Otherwise the limit is 0.
+        """
         return replace(limits, swap_bytes=self._swap_bytes)
 
     def uids(self) -> list[str]:

@@ -1,6 +1,7 @@
-"""Derives cgroup limits from the requests and limits of pods. Pure.
+"""Derives cgroup limits from the requests and limits of pods.
 
-This follows upstream's ResourceConfigForPod and generateLinuxContainerResources.
+This follows upstream's ResourceConfigForPod and generateLinuxContainerResources. This module
+performs no I/O.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ def pod_path(pod: Object) -> str:
 
 
 def amounts(texts: Any) -> Amounts:
-    """Parse cpu into millicores and memory into bytes, and ignore other resources."""
+    """Parse CPU into millicores and memory into bytes, ignoring other resources."""
     found: Amounts = {}
     for name, text in (texts or {}).items():
         if name in ("cpu", "memory"):
@@ -47,7 +48,7 @@ def _total(pod: Object, part: str) -> Amounts:
 
 
 def is_limited(pod: Object, name: str) -> bool:
-    """Whether the pod has a pod-level limit for this resource, or all its containers do."""
+    """Whether a resource is limited at the pod level or in every container of the pod."""
     spec = pod["spec"]
     if name in amounts((spec.get("resources") or {}).get("limits")):
         return True
@@ -91,7 +92,7 @@ def burstable_shares(pods: Iterable[Object]) -> int:
 
 
 def node_limits(allocatable: Amounts, pids_max: int = UNLIMITED) -> Limits:
-    """Return the limits for all pods together, which are the node's allocatable resources."""
+    """Return the limits of the cgroup that contains all pods: the node's allocatable resources."""
     return Limits(
         cpu_shares=shares(allocatable.get("cpu", 0)),
         memory_bytes=allocatable.get("memory", 0) or UNLIMITED,

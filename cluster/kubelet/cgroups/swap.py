@@ -10,7 +10,10 @@ V2, V1 = "memory.swap.max", "memory.memsw.limit_in_bytes"
 
 
 def file_of_machine(mount: str = MOUNT) -> str:
-    """Return V2, V1, or "" if the kernel has no swap accounting and no limit may be set."""
+    """Return the name of the cgroup file that limits swap on this host.
+
+    Return "" if the kernel has no swap accounting, in which case no swap limit may be set.
+    """
     if os.path.exists(os.path.join(mount, "memory", V1)):
         return V1
     is_v2 = os.path.exists(os.path.join(mount, "cgroup.controllers"))

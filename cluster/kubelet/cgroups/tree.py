@@ -33,7 +33,11 @@ _ROUND_S = 0.01
 
 @dataclass(frozen=True)
 class Tree:
-    """A cgroup tree. `roots` maps each controller to its directory, which is shared with v2."""
+    """A tree of cgroups.
+
+    `roots` maps each controller to its root directory. With cgroup v2, all controllers have the
+    same directory.
+    """
 
     version: int
     roots: Mapping[str, str]
@@ -172,7 +176,10 @@ class Tree:
 
 
 def _inherit_processors(root: str, path: str) -> None:
-    """Initialize cpuset.cpus and cpuset.mems, without which no process can join on v1."""
+    """Copy cpuset.cpus and cpuset.mems from the parent cgroups.
+
+    With cgroup v1, no process can join a cpuset until both files are set.
+    """
     folder = root
     for part in ("", *(part for part in path.split("/") if part)):
         folder = _join(folder, part)
@@ -200,9 +207,9 @@ def _write(path: str, text: str) -> None:
 
 
 def _exceeds_groups_above(file: str, setting: Setting) -> bool:
-    """Whether a quota exceeds an ancestor's, which v1 rejects.
+    """Whether a CPU quota exceeds the quota of an ancestor cgroup, which cgroup v1 rejects.
 
-    For the same reason, the nearest ancestor with a quota has the lowest one.
+    Only the nearest ancestor with a quota is checked, because that quota is necessarily the lowest.
     """
     folder = os.path.dirname(os.path.dirname(file))
     while setting.file == _QUOTA and (text := _read(folder, _QUOTA)):

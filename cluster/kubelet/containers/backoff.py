@@ -1,6 +1,8 @@
-"""Crash-loop back-off: 10 s doubling up to 300 s, and reset after twice the maximum. Pure.
+"""Computes the restart delay of crashing containers (CrashLoopBackOff).
 
-The rules are those of upstream's kubelet (doBackOff with client-go's flowcontrol.Backoff).
+By default, the delay starts at 10 s and doubles up to 300 s. It is reset after a container has run
+for twice the maximum. These are the rules of the upstream kubelet (doBackOff with client-go's
+flowcontrol.Backoff). This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -27,7 +29,10 @@ def _expired(backoff: Backoff, ended_at_s: float, limits: Limits) -> bool:
 
 
 def restart_at_s(backoff: Backoff | None, ended_at_s: float, limits: Limits) -> float:
-    """Return when a container that exited at `ended_at_s` may restart. The first is immediate."""
+    """Return the time at which a container that exited at `ended_at_s` may restart.
+
+    The first restart is immediate.
+    """
     if backoff is None or _expired(backoff, ended_at_s, limits):
         return ended_at_s
     return ended_at_s + backoff.delay_s

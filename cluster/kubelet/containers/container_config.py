@@ -1,4 +1,4 @@
-"""Builds the runtime's container and sandbox specs from a pod. Pure."""
+"""Builds the runtime's container and sandbox specs from a pod. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -129,7 +129,10 @@ def app_armor(pod: Object, container: Object) -> AppArmor:
 
 
 def _profile(pod: Object, container: Object, field: str) -> tuple[str, ...]:
-    """Return a profile's type and name, if set. The container's overrides the pod's."""
+    """Return the type and name of a container's security profile, or () if none is set.
+
+    The container's securityContext overrides the pod's.
+    """
     for holder in (container, pod["spec"]):
         profile = (holder.get("securityContext") or {}).get(field)
         if profile:

@@ -19,7 +19,10 @@ _GRACE_AFTER_HOOK_S = 2.0
 
 
 class ContainerKiller:
-    """The container stops in progress in one pod. A later request can only shorten one."""
+    """Stops the containers of one pod and tracks the stops in progress.
+
+    A repeated request can shorten a container's grace period but never extend it.
+    """
 
     def __init__(
         self, clock: Clock, runtime: Runtime, handlers: Handlers, on_done: Callable[[], None]
@@ -35,7 +38,10 @@ class ContainerKiller:
         return container_id in self._killing
 
     def kill(self, container_id: str, container: Object, pod_ip: str, grace_s: float) -> bool:
-        """Start stopping a container, and return whether anything changed. `on_done` follows."""
+        """Start stopping a container, and return False if it was already being stopped.
+
+        The `on_done` callback is called when the stop has finished.
+        """
         deadline = asyncio.get_running_loop().time() + grace_s
         known = self._killing.get(container_id)
         if known is not None:

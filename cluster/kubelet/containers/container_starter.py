@@ -1,4 +1,4 @@
-"""Starts one container: devices, sandbox, volumes, image, environment, and then the runtime."""
+"""Starts a container after preparing its devices, sandbox, volumes, image and environment."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ class NotYet(Exception):
 
 
 class ContainerStarter:
-    """Starts a pod's containers. It calls `retry(container)` when a failed start may now work."""
+    """Starts a pod's containers.
+
+    The `retry(container)` callback is called when a failed start is worth trying again.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""The downward API: formats a pod's fields and resources as text. Pure."""
+"""The downward API: formats a pod's fields and resources as text. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds a container's environment from Services, envFrom and env. Pure."""
+"""Builds a container's environment from Services, envFrom and env. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -162,7 +162,10 @@ def _from_key(
 
 
 def service_variables(namespace: str, services: Iterable[Object], linked: bool) -> dict[str, str]:
-    """Return `NAME_SERVICE_HOST` and similar. Without links, only the API server's are set."""
+    """Return the Service environment variables, such as `NAME_SERVICE_HOST`.
+
+    If `linked` (enableServiceLinks) is false, only the `kubernetes` Service is included.
+    """
     values: dict[str, str] = {}
     for service in services:
         metadata, spec = service["metadata"], service["spec"]
@@ -192,12 +195,15 @@ def _variables_of(service: Object) -> dict[str, str]:
     return values
 
 
-# Parses environment files in volumes, with lines of the form NAME='value'. Pure.
-# A value is the text between single quotes, and may span several lines.
+# The following code parses environment files in volumes, whose lines have the form NAME='value'. A
+# value is the text between the single quotes, and may span several lines.
 
 
 def value_in_file(text: str, name: str) -> str:
-    """Return a variable's value, or "". Raises ValueError for a malformed line before it."""
+    """Return a variable's value from an environment file, or "" if it is not set.
+
+    Raises ValueError if a malformed line precedes the variable.
+    """
     text, at = text.replace("\r\n", "\n"), 0
     while at < len(text):
         found = _EMPTY_LINE.match(text, at) or _ASSIGNMENT.match(text, at)

@@ -10,7 +10,10 @@ from cluster.machinery.meta import Object
 
 
 def add(data_dir: str, pod: Object, container: str, container_id: str, log_path: str) -> None:
-    """Add a relative link, which also works in a pod that mounts both directories."""
+    """Create the symlink to a container's log.
+
+    The link is relative, so it also works in a pod that mounts both log directories.
+    """
     if not os.path.exists(log_path):
         return
     folder = _folder(data_dir)

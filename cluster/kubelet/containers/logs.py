@@ -18,7 +18,10 @@ _GENERATIONS_MAX = 16
 
 @dataclass(frozen=True)
 class LogOptions:
-    """Like PodLogOptions. `since_s` is a wall time. `stream` is "stdout", "stderr" or "" (both)."""
+    """The options of a log request, equivalent to PodLogOptions.
+
+    `since_s` is a Unix time. `stream` is "stdout", "stderr", or "" for both.
+    """
 
     follow: bool = False
     tail_lines: int | None = None
@@ -29,9 +32,9 @@ class LogOptions:
 
 
 def text_of(entry: bytes, options: LogOptions, *, starts_line: bool = True) -> bytes:
-    """Return the output for one log entry, or nothing if it is too old or malformed.
+    """Format one CRI log entry for output, or return b"" if it is filtered out or malformed.
 
-    A long line is split over several entries, and only the first one shows its timestamp.
+    A long line is split over several entries, and only the first entry gets a timestamp.
     """
     parts = entry.rstrip(b"\n").split(b" ", 3)
     if len(parts) != 4:
@@ -68,7 +71,7 @@ def time_of(stamp: bytes) -> float:
 
 
 def tail_offset(path: str, lines: int) -> int:
-    """Return the offset of the last `lines` complete lines (F entries)."""
+    """Return the file offset at which the last `lines` complete lines of a CRI log begin."""
     with open(path, "rb") as file:
         position = file.seek(0, os.SEEK_END)
         data = b""
@@ -84,7 +87,7 @@ def tail_offset(path: str, lines: int) -> int:
 
 
 def _offset_of_last(data: bytes, lines: int, *, whole: bool) -> int | None:
-    """Find the offset in `data`, or return None if it does not go back far enough."""
+    """Return the offset of the last `lines` lines in `data`, or None if more data is needed."""
     entries = data.splitlines(keepends=True)
     known = entries if whole else entries[1:]
     offset, found = len(data), 0
@@ -105,9 +108,9 @@ def _ends_line(entry: bytes) -> bool:
 async def read(
     path: str, options: LogOptions, clock: Clock, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    """Yield log text. With `follow`, continue until the container exits and all is read.
+    """Yield the text of a container's log. Raises FileNotFoundError if there is no log.
 
-    Raises FileNotFoundError if there is no log.
+    With the `follow` option, continue until the container has exited and all output has been read.
     """
     left, shown = options.limit_bytes, _Lines(options)
     async for entries in _entries(path, options, clock, is_running):
@@ -152,10 +155,11 @@ def _open(path: str) -> BinaryIO:
 
 
 def _newer(path: str, descriptor: int) -> BinaryIO | None:
-    """Open the file that follows this one after a rotation, or return None if it is current.
+    """Open the log file that succeeded `descriptor` in a rotation, or return None if none has.
 
-    It is opened immediately because it may be renamed. A rotated file is never written again, so a
-    caller that checks first and then reads misses nothing.
+    The file is opened immediately because it may be renamed again. A rotated file receives no more
+    writes, so a caller that calls this function and then finishes reading the old file misses
+    nothing.
     """
     own = os.fstat(descriptor).st_ino
     newer: BinaryIO | None = None

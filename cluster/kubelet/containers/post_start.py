@@ -10,7 +10,10 @@ from cluster.machinery.meta import Object
 async def run(
     handlers: Handlers, container: Object, container_id: str, pod_ip: str, stopping: StopSignal
 ) -> str:
-    """Run the hook and return its error, or "". `stopping` interrupts it."""
+    """Run the postStart hook, and return its error message or "".
+
+    The hook is interrupted if the pod starts stopping.
+    """
     action = container["lifecycle"]["postStart"]
     try:
         async with stopping.interrupts():

@@ -1,4 +1,7 @@
-"""Chooses a container's CPUs: whole cores first, on as few sockets as possible. Pure."""
+"""Chooses exclusive CPUs for a container, preferring whole cores on few sockets.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,10 @@ PERIOD_S = 1.0
 
 
 class CpuEnforcement:
-    """Reconciles cpusets. `pods` returns the node's pods with their allocated resources."""
+    """Keeps the cpusets of running containers in line with the CPU manager's assignments.
+
+    `pods` returns the node's pods with their allocated resources.
+    """
 
     def __init__(
         self,

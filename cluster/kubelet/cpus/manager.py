@@ -38,15 +38,16 @@ def topology(folder: str = _PLACES) -> Topology:
 
 
 class CpuManager:
-    """Assigns exclusive CPUs. The policy `none` releases the assignments of `static`.
+    """Assigns exclusive CPUs to containers.
 
-    `reserved` is the number of CPUs that are never assigned, unless the settings name them.
+    Switching the policy from `static` to `none` releases all assignments. `reserved` is the number
+    of CPUs that are never assigned. It is ignored if the settings list specific reserved CPUs.
     """
 
     def __init__(
         self, data_dir: str, places: Topology, settings: CpuSettings, reserved: int
     ) -> None:
-        """Raises ValueError if no CPU is left for pods."""
+        """Load the saved assignments. Raises ValueError if no CPU is left for pods."""
         self._folder, self._places, self._settings = data_dir, places, settings
         self._is_static = settings.policy == "static"
         named = allocation.parse(settings.reserved)
@@ -65,7 +66,7 @@ class CpuManager:
 
     @property
     def shared(self) -> frozenset[int]:
-        """The CPUs for containers without exclusive ones."""
+        """The CPUs that are shared by all containers without exclusive CPUs."""
         kept = self.reserved if self._settings.has(STRICT) else frozenset()
         found = self._places.keys() - self._taken() - kept
         return frozenset(found) or self.reserved
@@ -104,7 +105,10 @@ class CpuManager:
         return None
 
     def _misfit(self, count: int, more: int, free: frozenset[int]) -> Refusal | None:
-        """Check a request for `count` CPUs, of which `more` are not reused from the pod."""
+        """Return why a request for `count` exclusive CPUs cannot be met, or None if it can.
+
+        `more` is the number of those CPUs that cannot be reused from the pod's other containers.
+        """
         threads, has = allocation.threads_per_core(self._places), len(free)
         if self._settings.has(WHOLE_CORES):
             text = f"requested {count} cpus not multiple cpus per core = {threads}"
@@ -129,7 +133,7 @@ class CpuManager:
         write_json(os.path.join(self._folder, FILE), told)
 
     def given(self, uid: str, name: str, wanted: Resources) -> Resources:
-        """Return a container's resources with its cpuset."""
+        """Return a container's resources with its cpuset added."""
         own = self.of(uid, name)
         if own:  # A quota would only throttle it.
             return replace(wanted, cpus=allocation.write(own), cpu_limit_milli=0)

@@ -1,4 +1,4 @@
-"""Checks the host's NUMA nodes. Alignment is supported only trivially, with a single one."""
+"""Checks the host's NUMA topology. Topology alignment is supported only with one NUMA node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The settings of the CPU manager. Pure."""
+"""The settings of the CPU manager. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ WHOLE_CORES, STRICT = "full-pcpus-only", "strict-cpu-reservation"
 
 @dataclass(frozen=True)
 class CpuSettings:
-    """CPU manager settings. `reserved` lists CPUs that are never exclusive. Raises ValueError."""
+    """The CPU manager's settings.
+
+    `reserved` lists the CPUs that are never assigned exclusively. Invalid settings raise
+    ValueError.
+    """
 
     policy: str = "none"
     options: Mapping[str, Any] = field(default_factory=dict)
@@ -35,7 +39,7 @@ class CpuSettings:
 
 
 def reserved_count(*amounts: Mapping[str, str] | None) -> int:
-    """Return the node's reserved CPU, rounded up to whole CPUs."""
+    """Return the amount of CPU that is reserved on the node, rounded up to whole CPUs."""
     milli = sum(quantity.milli((each or {}).get("cpu", "0")) for each in amounts)
     return math.ceil(milli / 1000)
 

@@ -1,4 +1,7 @@
-"""Decides which device plugin devices each container gets. Pure."""
+"""Chooses which of a device plugin's devices to allocate to each container.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from cluster.machinery.meta import Object
 
 @dataclass(frozen=True)
 class Allocation:
-    """A container's devices of one resource, and the settings that their plugin requires."""
+    """The devices of one resource that a container was given, with the settings that they need."""
 
     resource: str
     devices: Sequence[str]
@@ -31,7 +34,10 @@ class Allocation:
 
 @dataclass(frozen=True)
 class Step:
-    """A container's request for one resource. `reusable` holds earlier init containers' devices."""
+    """A container's request for one resource.
+
+    `reusable` holds the devices of earlier init containers, which this container may reuse.
+    """
 
     container: str
     resource: str
@@ -55,9 +61,9 @@ def amounts(pod: Object, container: Object) -> dict[str, int]:
 
 
 def next_step(pod: Object, given: Given, known: Collection[str]) -> Step | None:
-    """Return the next allocation to make among the `known` resources, or None if done.
+    """Return the pod's next unallocated request for a `known` resource, or None if done.
 
-    Later containers reuse the devices of init containers, but not those of sidecars.
+    Later containers reuse the devices of init containers, but not the devices of sidecars.
     """
     reusable: dict[str, set[str]] = defaultdict(set)
     spec = pod["spec"]
@@ -79,7 +85,10 @@ def next_step(pod: Object, given: Given, known: Collection[str]) -> Step | None:
 
 
 def candidates(step: Step, healthy: Collection[str], used: Collection[str]) -> list[str]:
-    """Return the devices that a step can use. Raises upstream's ValueError if too few."""
+    """Return the devices that can satisfy a request.
+
+    If there are too few, raise ValueError with the upstream kubelet's message.
+    """
     if not healthy:
         text = "no healthy devices present; cannot allocate unhealthy devices"
         raise ValueError(f"{text} {step.resource}")
@@ -94,12 +103,12 @@ def candidates(step: Step, healthy: Collection[str], used: Collection[str]) -> l
 
 
 def must_have(step: Step, found: Sequence[str]) -> list[str]:
-    """Return the reusable candidates, which are always chosen."""
+    """Return the candidate devices that are reused from init containers and so must be chosen."""
     return [device for device in found if device in step.reusable][: step.amount]
 
 
 def choose(step: Step, found: Sequence[str], preferred: Iterable[str]) -> list[str]:
-    """Choose devices: reusable ones, then those that the plugin prefers, then the rest."""
+    """Choose devices for a request: reusable devices first, then the plugin's preferred ones."""
     first = must_have(step, found)
     ordered = dict.fromkeys([*first, *(each for each in preferred if each in found), *found])
     return list(ordered)[: step.amount]

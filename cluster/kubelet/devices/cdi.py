@@ -1,7 +1,7 @@
-"""Resolves CDI device names such as `vendor.com/gpu=0` to container edits. Pure.
+"""Resolves CDI device names such as `vendor.com/gpu=0` to container edits.
 
 See https://github.com/cncf-tags/container-device-interface, version 1. Container runtimes read the
-specs themselves; this module is for the built-in process runtime.
+specs themselves; this module is for the built-in process runtime. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -21,19 +21,22 @@ _NOT_DONE = {
 
 
 class UnknownDevices(Exception):
-    """A device is in no spec, or in two specs of the same directory."""
+    """A CDI device is not defined by any spec, or is defined twice in the same directory."""
 
 
 @dataclass(frozen=True)
 class ResolvedEdits:
-    """A container's edits in order, and the fields that are unsupported here."""
+    """The ordered CDI edits for a container. `left_out` names the unsupported fields in them."""
 
     edits: Sequence[Object]
     left_out: Sequence[str] = ()
 
 
 def find(specs: Iterable[Sequence[Object]], names: Iterable[str]) -> ResolvedEdits:
-    """Resolve device names. Specs of later directories take precedence. Raises UnknownDevices."""
+    """Resolve CDI device names to container edits. Raises UnknownDevices.
+
+    Specs in later directories take precedence.
+    """
     known: dict[str, tuple[Object, Object]] = {}
     for folder in specs:
         known |= _unambiguous(folder)
@@ -72,7 +75,10 @@ def _left_out(edits: Iterable[Object]) -> list[str]:
 def apply(
     spec: ContainerSpec, edits: Iterable[Object], on_machine: Callable[[str], str] = str
 ) -> ContainerSpec:
-    """Apply edits to a container spec. `on_machine` maps a driver's path to the host."""
+    """Apply CDI edits to a container spec.
+
+    `on_machine` translates a path that a driver reported into a host path.
+    """
     env, mounts, groups = dict(spec.env), {m.target: m for m in spec.mounts}, list(spec.groups)
     hooks = list(spec.hooks)
     for each in edits:
@@ -86,13 +92,13 @@ def apply(
 
 
 def _hook(hook: Object, on_machine: Callable[[str], str]) -> Object:
-    """Translate a hook's path, unless the hook runs inside the container."""
+    """Translate a CDI hook's path to a host path, unless the hook runs inside the container."""
     is_inside = hook["hookName"] == "startContainer"
     return hook if is_inside else hook | {"path": on_machine(hook["path"])}
 
 
 def without(hooks: Iterable[Mapping[str, Any]], run: Collection[str]) -> list[str]:
-    """Name the kinds of hooks that are needed but not among those that the runtime runs."""
+    """Return the kinds of CDI hooks that a container needs but that the runtime does not run."""
     kinds = {str(hook["hookName"]) for hook in hooks}
     return [f"{kind} hooks" for kind in sorted(kinds - {*run})]
 

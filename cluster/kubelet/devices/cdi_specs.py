@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 def read(folders: Iterable[str]) -> list[list[Object]]:
-    """Read all specs, without caching: drivers write one just before it is needed."""
+    """Read all CDI specs. They are not cached, because drivers write them just before use."""
     return [[spec for path in _files(folder) if (spec := _read(path))] for folder in folders]
 
 

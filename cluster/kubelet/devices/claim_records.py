@@ -1,4 +1,7 @@
-"""Stores the claims that drivers have prepared. Each is written before the driver is called."""
+"""Persists the ResourceClaims that drivers prepare.
+
+A claim is saved before its driver is called.
+"""
 
 from __future__ import annotations
 

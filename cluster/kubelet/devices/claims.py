@@ -1,4 +1,7 @@
-"""Determines a pod's ResourceClaims and which container gets which of their devices. Pure."""
+"""Determines a pod's ResourceClaims and assigns their devices to its containers.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,10 @@ from cluster.machinery.meta import Object
 
 
 class DevicesNotReady(Exception):
-    """A pod must wait for its devices. The error becomes an event and is retried."""
+    """A pod's devices are not ready yet.
+
+    The error is reported as an event, and the start is retried.
+    """
 
 
 @dataclass(frozen=True)
@@ -34,7 +40,7 @@ class Device:
 
 @dataclass(frozen=True)
 class Claim:
-    """A claim that this node's drivers have prepared, or may have."""
+    """A ResourceClaim that this node's drivers have prepared or have been asked to prepare."""
 
     namespace: str
     name: str
@@ -86,7 +92,10 @@ def extended(pod: Object, container: Object) -> list[tuple[str, str]]:
 
 
 def checked(pod: Object, claim: Object, wanted: ClaimReference) -> Claim:
-    """Return the claim to prepare. Raises DevicesNotReady unless allocated for this pod."""
+    """Validate a ResourceClaim and convert it to the record that drivers will prepare.
+
+    Raises DevicesNotReady unless the claim is allocated and reserved for this pod.
+    """
     metadata, uid = claim["metadata"], pod["metadata"]["uid"]
     status = claim.get("status") or {}
     if wanted.is_made_for_pod and (meta.controller_of(claim) or {}).get("uid") != uid:
@@ -107,7 +116,7 @@ def checked(pod: Object, claim: Object, wanted: ClaimReference) -> Claim:
 
 
 def requests_of(pod: Object, container: Object) -> list[tuple[str, str, str]]:
-    """Return a container's claim references: (name in the pod, claim, request or "")."""
+    """Return a container's claim references as (name in the pod, claim name, request or "")."""
     names = pod_claims.names(pod)
     return [
         (used["name"], names[used["name"]], used.get("request") or "")
@@ -117,7 +126,10 @@ def requests_of(pod: Object, container: Object) -> list[tuple[str, str, str]]:
 
 
 def used_by_container(pod: Object, container: Object) -> list[tuple[str, str]]:
-    """Return (claim, request or "" for all) for everything that a container uses."""
+    """Return the (claim, request) pairs that a container uses.
+
+    The request "" means all requests.
+    """
     found = [(claim, request) for _, claim, request in requests_of(pod, container)]
     for _, request in extended(pod, container):
         found.append((pod_claims.of_extended_resources(pod)["resourceClaimName"], request))
@@ -125,7 +137,10 @@ def used_by_container(pod: Object, container: Object) -> list[tuple[str, str]]:
 
 
 def is_for(device: Device, request: str) -> bool:
-    """Whether a device serves a request. In REQUEST/ALTERNATIVE, only REQUEST is compared."""
+    """Whether a device was allocated for a request.
+
+    For a subrequest of the form "request/alternative", only the first part is compared.
+    """
     if not request or not device.requests:
         return True
     return request.partition("/")[0] in {each.partition("/")[0] for each in device.requests}

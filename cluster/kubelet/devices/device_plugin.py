@@ -39,7 +39,7 @@ class DevicePlugin(Channel):
     async def prefer(
         self, available: Sequence[str], needed: Sequence[str], amount: int
     ) -> list[str]:
-        """Return the plugin's preferred devices among the available ones, given those needed."""
+        """Ask the plugin which `amount` of the available devices it prefers, including `needed`."""
         if not self._options.get_preferred_allocation_available:
             return []
         wanted = pb.ContainerPreferredAllocationRequest(
@@ -52,7 +52,7 @@ class DevicePlugin(Channel):
     async def allocate(
         self, devices: Sequence[str], on_machine: Callable[[str], str]
     ) -> Allocation:
-        """Allocate devices. `on_machine` maps the plugin's paths to the host."""
+        """Call the plugin's Allocate method. `on_machine` translates its paths to host paths."""
         wanted = pb.ContainerAllocateRequest(devices_ids=devices)
         answer = await self._call("Allocate", pb.AllocateRequest(container_requests=[wanted]))
         given = next(iter(answer.container_responses), pb.ContainerAllocateResponse())

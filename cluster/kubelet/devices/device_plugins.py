@@ -33,12 +33,16 @@ VERSION = "v1beta1"
 
 
 class DevicePlugins:
-    """The device manager. It is also a `PluginHandler`, for plugins that use the registry."""
+    """Manages a node's device plugins.
+
+    It also implements `PluginHandler`, for plugins that register through the plugin registry
+    directory.
+    """
 
     def __init__(
         self, seams: Seams, data_dir: str, paths: NodePaths, wake: Callable[[str], None]
     ) -> None:
-        """`wake(uid)` is called when the state of a pod's devices changes."""
+        """Create the manager. `wake(uid)` is called when the state of a pod's devices changes."""
         self._clock, self._wake, self._paths = seams.clock, wake, paths
         self._folder = os.path.join(data_dir, "device-plugins")
         self._records = AllocationRecords(data_dir)
@@ -124,12 +128,12 @@ class DevicePlugins:
         self._left(resource)
 
     def _tell(self, resource: str, devices: set[str]) -> None:
-        """Wake the pods whose devices changed health."""
+        """Trigger a sync of the pods whose devices changed health."""
         for uid in self._records.users(resource, devices):
             self._wake(uid)
 
     def amounts(self) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the node's capacity and allocatable amounts of these resources."""
+        """Return the node's capacity and allocatable amounts of device plugin resources."""
         return self.inventory.capacity(self._clock.now()), self.inventory.allocatable()
 
     # -- pods ----------------------------------------------------------------------------------
@@ -154,7 +158,7 @@ class DevicePlugins:
                 self._records.add(pod["metadata"]["uid"], step.container, allocation)
 
     def _next_step(self, pod: Object) -> Step | None:
-        """Return the next allocation, ignoring resources that no plugin has registered."""
+        """Return the pod's next unallocated request, ignoring resources that have no plugin."""
         given = self._records.of_pod(pod["metadata"]["uid"])
         return allocations.next_step(pod, given, self.inventory.resources)
 
@@ -173,7 +177,10 @@ class DevicePlugins:
             raise DevicesNotReady(str(error)) from error
 
     async def before_start(self, pod: Object, container: Object) -> Sequence[Allocation]:
-        """Return a container's allocations before each start. Raises DevicesNotReady."""
+        """Prepare a container's devices for a start, and return their allocations.
+
+        Raises DevicesNotReady.
+        """
         await self.allot(pod)  # Static pods skip admission and have no devices yet.
         given = self.given(pod["metadata"]["uid"], container["name"])
         for each in given:

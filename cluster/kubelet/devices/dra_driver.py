@@ -14,7 +14,7 @@ _HEALTH = "/v1alpha1.DRAResourceHealth/NodeWatchResources"
 
 
 class DraDriver(Channel):
-    """A DRA driver. `version` is that of its DRAPlugin service: v1 or v1beta1."""
+    """A client for one DRA driver. `version` is its DRAPlugin API version, v1 or v1beta1."""
 
     def __init__(self, socket: str, name: str, version: str) -> None:
         super().__init__(socket)

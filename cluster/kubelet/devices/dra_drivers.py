@@ -38,7 +38,11 @@ class DraDrivers:
         on_change: Callable[[], None],
         on_health: Callable[[str, Sequence[Any] | None], None],
     ) -> None:
-        """`on_health(driver, devices)` receives health reports, or None when they stop."""
+        """Create the registry of drivers.
+
+        `on_health(driver, devices)` is called with each health report, and with None when a driver
+        stops reporting.
+        """
         self._clock, self._slices = seams.clock, slices
         self._on_change, self._on_health = on_change, on_health
         self._by_socket: dict[Socket, DraDriver] = {}
@@ -89,7 +93,7 @@ class DraDrivers:
             self._slices.driver_left(name)
 
     async def _watch_health(self, driver: DraDriver) -> None:
-        """Stream a driver's device health, and retry periodically if it does not support that."""
+        """Watch a driver's device health reports, reconnecting periodically if the stream fails."""
         while True:
             async for devices in _until_it_fails(driver):
                 self._on_health(driver.name, devices)

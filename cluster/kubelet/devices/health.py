@@ -1,4 +1,7 @@
-"""Tracks the device health that drivers report, and builds the pod status for it. Pure."""
+"""Tracks the device health that drivers report, and builds the pod status for it.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

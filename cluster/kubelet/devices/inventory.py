@@ -1,4 +1,7 @@
-"""Tracks the devices of device plugins, and the node's resulting capacity. Pure."""
+"""Tracks the devices of device plugins, and the node's resulting capacity.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ class Devices:
 
 
 class Inventory:
-    """The devices by resource. Previously `known` resources start with no devices."""
+    """Tracks the devices of each resource.
+
+    Resources that were `known` before a kubelet restart start with no devices.
+    """
 
     def __init__(self, known: Iterable[str] = ()) -> None:
         self._by_resource = {name: Devices() for name in known}
@@ -50,7 +56,7 @@ class Inventory:
         return {resource: self.healthy(resource) for resource in self._by_resource}
 
     def is_healthy(self, resource: str, device: str) -> bool:
-        """Whether a device is healthy. An unknown device is assumed to be."""
+        """Whether a device is healthy. Unknown devices are considered healthy."""
         return self._by_resource.get(resource, Devices()).healthy.get(device, True)
 
     def capacity(self, now_s: float) -> dict[str, str]:

@@ -22,12 +22,15 @@ Methods = Mapping[str, tuple[Any, Callable[[Any], Awaitable[Any]]]]
 
 
 class KubeletSocket:
-    """Serves `FOLDER/kubelet.sock`."""
+    """Serves a gRPC service on `kubelet.sock` in the given directory."""
 
     def __init__(
         self, clock: Clock, folder: str, behind: str, service: str, methods: Methods
     ) -> None:
-        """`behind` is the private socket path of the actual gRPC server."""
+        """Create the listener.
+
+        Connections are forwarded to a gRPC server on the socket `behind`.
+        """
         self._folder, self._behind = folder, behind
         self._service, self._methods = service, methods
         self._server: asyncio.Server | None = None
@@ -72,7 +75,10 @@ class KubeletSocket:
 
 
 def _remove_sockets(folder: str) -> None:
-    """Remove all sockets, as upstream does. Plugins recreate theirs when ours appears."""
+    """Remove all sockets in the directory, as the upstream kubelet does.
+
+    Plugins recreate their sockets when the kubelet's socket appears.
+    """
     for name in os.listdir(folder):
         path = os.path.join(folder, name)
         if os.path.exists(path) and stat.S_ISSOCK(os.stat(path).st_mode):

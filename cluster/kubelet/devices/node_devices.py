@@ -1,4 +1,4 @@
-"""A facade over a node's DRA drivers and device plugins, for its pods."""
+"""Gives pods a single interface to the node's DRA drivers and device plugins."""
 
 from __future__ import annotations
 
@@ -37,9 +37,10 @@ class NodeDevices:
         cdi_folders: Sequence[str],
         cpus: CpuManager | None = None,
     ) -> None:
-        """`on_change` is called when a waiting pod may be able to proceed.
+        """Set up device management for a node.
 
-        `wake(uid)` is called when a pod's status changes. `pods` returns the node's pods.
+        `on_change` is called when a pod that is waiting for devices may be able to proceed.
+        `wake(uid)` is called when a pod's device status changes. `pods` returns the node's pods.
         """
         self._clock, self._cdi_folders = seams.clock, cdi_folders
         self._on_change, self._wake = on_change, wake
@@ -70,7 +71,7 @@ class NodeDevices:
         await self._slices.stop()
 
     def uids(self) -> set[str]:
-        """Return the UIDs of the pods that have devices on this node, or may have."""
+        """Return the UIDs of the pods that may hold devices on this node."""
         return self._records.pods() | self._plugins.uids()
 
     def amounts(self) -> tuple[dict[str, str], dict[str, str]]:
@@ -87,7 +88,7 @@ class NodeDevices:
         return None
 
     def take_back(self, uid: str) -> None:
-        """Release the devices of a pod that was rejected after all."""
+        """Release the devices of a pod that a later admission check rejected."""
         self._plugins.drop(uid)
 
     async def prepare(self, pod: Object) -> None:
@@ -124,9 +125,10 @@ class NodeDevices:
     def apply(
         self, spec: ContainerSpec, hooks: Collection[str]
     ) -> tuple[ContainerSpec, Sequence[str]]:
-        """Apply CDI edits for a runtime without CDI support. Raises DevicesNotReady.
+        """Apply CDI edits to a container spec, for a runtime that does not support CDI itself.
 
-        `hooks` names the kinds of hooks that the runtime runs. Also returns what was left out.
+        `hooks` names the kinds of hooks that the runtime can run. Return the new spec and the edits
+        that could not be applied. Raises DevicesNotReady.
         """
         if not spec.cdi_devices:
             return spec, ()

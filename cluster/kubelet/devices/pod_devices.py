@@ -16,7 +16,10 @@ class PodDevices:
         self._tries = 0
 
     async def release(self) -> float | None:
-        """Release the devices once the containers have stopped. Return a retry delay or None."""
+        """Release the pod's devices after its containers have stopped.
+
+        Return the delay before a retry if this fails, or None on success.
+        """
         try:
             await self._devices.release(self._uid)
         except DevicesNotReady as error:

@@ -103,7 +103,9 @@ class ResourceClaims:
             yield
 
     def of_container(self, pod: Object, container: Object) -> list[tuple[Claim, str]]:
-        """Return the claims and requests ("" for all) that a prepared pod's container uses."""
+        """Return the prepared claims that a container uses, each with a request name or "" for
+        all.
+        """
         namespace, known = pod["metadata"].get("namespace", "default"), self._records.get
         used = claims.used_by_container(pod, container)
         return [(c, request) for name, request in used if (c := known(f"{namespace}/{name}"))]

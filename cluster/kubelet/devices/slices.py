@@ -1,4 +1,6 @@
-"""Deletes the ResourceSlices of drivers that do not return, so that no pod waits for them."""
+"""Deletes the ResourceSlices of DRA drivers that have gone, so that no pod is allocated their
+devices.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ class SliceRemoval:
         self._leaving: dict[str, asyncio.Task[None]] = {}
 
     def start(self) -> None:
-        """Delete the leftover slices of earlier drivers, since none has registered yet."""
+        """Delete the slices that are left over from before the kubelet started."""
         self._tasks.run("resource slices", self._remove())
 
     async def stop(self) -> None:

@@ -1,4 +1,7 @@
-"""Checks the ephemeral storage limits of emptyDirs, containers and whole pods. Pure."""
+"""Checks the ephemeral storage limits of emptyDirs, containers and whole pods.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,11 @@ _NAME = "ephemeral-storage"
 
 @dataclass(frozen=True)
 class DiskUsage:
-    """Bytes used by each emptyDir (`volumes`) and each container's writable layer and logs."""
+    """A pod's disk usage in bytes.
+
+    `volumes` covers each emptyDir, and `containers` covers each container's writable layer and
+    logs.
+    """
 
     volumes: Mapping[str, int]
     containers: Mapping[str, int]
@@ -25,7 +32,7 @@ class DiskUsage:
 
 
 def violation(pod: Object, used: DiskUsage) -> tuple[str, str]:
-    """Return upstream's signal and message if the pod exceeds a limit, or else ("", "")."""
+    """Return the eviction signal and message if the pod exceeds a storage limit, or ("", "")."""
     checks = {"emptydirfs": _volume, "ephemeralpodfs": _pod, "ephemeralcontainerfs": _container}
     found = ((f"{name}.limit", check(pod, used)) for name, check in checks.items())
     return next((each for each in found if each[1]), ("", ""))
@@ -45,7 +52,10 @@ def _limit(container: Object) -> int:
 
 
 def _pod(pod: Object, used: DiskUsage) -> str:
-    """Check the pod's limit, which is the sum of its containers' if all have one."""
+    """Return a message if the pod uses more storage than the sum of its containers' limits.
+
+    The check applies only if every container has a limit.
+    """
     limits = [_limit(container) for container in pod["spec"].get("containers") or ()]
     total = sum(limits)
     total += admission.amounts(pod["spec"].get("overhead") or {}).get(_NAME, 0) if total else 0

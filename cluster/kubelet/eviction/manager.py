@@ -34,7 +34,7 @@ class Endable(Protocol):
 
     @property
     def is_ending(self) -> bool:
-        """Whether `end` was called."""
+        """Whether the pod has already been asked to terminate."""
         ...
 
     @property
@@ -45,7 +45,10 @@ class Endable(Protocol):
 
 @dataclass(frozen=True)
 class Settings:
-    """Eviction settings. A condition lasts for `transition_s` after the pressure is gone."""
+    """The eviction manager's settings.
+
+    A pressure condition stays set for `transition_s` after the pressure is gone.
+    """
 
     thresholds: Sequence[Threshold]
     period_s: float = 10.0
@@ -55,7 +58,10 @@ class Settings:
 
 
 class EvictionManager:
-    """The eviction manager. `observe` reads the signals; `reclaim` frees disk without evicting."""
+    """Evicts pods when the node runs low on resources.
+
+    `observe` reads the eviction signals, and `reclaim` frees disk space without evicting pods.
+    """
 
     def __init__(
         self,
@@ -176,7 +182,10 @@ class EvictionManager:
 
 
 def _stands_memory_pressure(pod: Object) -> bool:
-    """Whether a pod is admitted under memory pressure: not BestEffort, or tolerating it."""
+    """Whether a pod is admitted under memory pressure.
+
+    BestEffort pods are admitted only if they tolerate the memory pressure taint.
+    """
     if (pod.get("status") or {}).get("qosClass") != "BestEffort":
         return True
     return any(map(_tolerates, pod["spec"].get("tolerations") or ()))

@@ -59,7 +59,7 @@ def candidate(
 
 
 def volumes(data_dir: str, pod: Object) -> dict[str, DiskFootprint]:
-    """Measure a pod's disk-backed emptyDirs by volume name. Others count as memory."""
+    """Measure a pod's disk-backed emptyDir volumes. Memory-backed volumes count as memory usage."""
     found = {}
     folder = os.path.join(data_dir, "pods", pod["metadata"]["uid"], "volumes", "emptyDir")
     for volume in pod["spec"].get("volumes") or ():

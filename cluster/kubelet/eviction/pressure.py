@@ -1,4 +1,7 @@
-"""Tracks which thresholds are met and for how long, and derives node conditions. Pure."""
+"""Tracks which thresholds are met and for how long, and derives node conditions.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,11 @@ Observations = Mapping[str, SignalValue]
 
 @dataclass(frozen=True)
 class Pressure:
-    """When each met threshold was first met (`since`), and when each condition last held."""
+    """The history of a node's resource pressure.
+
+    `since` holds the time at which each currently met threshold was first met. `seen` holds the
+    time at which each condition was last true.
+    """
 
     since: Mapping[Threshold, float] = field(default_factory=dict)
     seen: Mapping[str, float] = field(default_factory=dict)
@@ -28,13 +35,16 @@ class Pressure:
         return Pressure(since, seen)
 
     def conditions(self, now_s: float, transition_s: float) -> frozenset[str]:
-        """Return the conditions that held within `transition_s`, which prevents flapping."""
+        """Return the conditions that were true in the last `transition_s`, to prevent flapping."""
         now = {CONDITIONS[each.signal] for each in self.since}
         recent = {name for name, at_s in self.seen.items() if now_s - at_s < transition_s}
         return frozenset(now | recent)
 
     def due(self, now_s: float) -> Threshold | None:
-        """Return a threshold whose grace period has passed: memory first, and hard before soft."""
+        """Return a met threshold whose grace period has passed, or None.
+
+        Memory thresholds take precedence over others, and hard thresholds over soft ones.
+        """
         ripe = [each for each, at_s in self.since.items() if now_s - at_s >= each.grace_s]
         order = list(CONDITIONS)
         return min(ripe, key=lambda t: (order.index(t.signal), not t.is_hard), default=None)

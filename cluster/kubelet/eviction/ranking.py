@@ -1,4 +1,7 @@
-"""Ranks pods for eviction and builds the message, like upstream's eviction/helpers.go. Pure."""
+"""Ranks pods for eviction and builds the message, like upstream's eviction/helpers.go.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,9 @@ _STATIC = "kubernetes.io/config.source"
 
 @dataclass(frozen=True)
 class Candidate:
-    """A running pod and its usage of bytes, inodes and PIDs, by the names in RESOURCES."""
+    """A running pod that could be evicted, and its resource usage keyed by the names in
+    RESOURCES.
+    """
 
     pod: Object
     usage: Mapping[str, int]
@@ -35,7 +40,11 @@ def is_critical(pod: Object) -> bool:
 
 
 def ranked(candidates: Sequence[Candidate], resource: str) -> list[Candidate]:
-    """Sort for eviction: usage above requests first, then low priority, then largest excess."""
+    """Sort pods into eviction order.
+
+    Pods that use more than they request come first. Ties are broken by lowest priority and then by
+    the largest usage above the request.
+    """
     if resource == "pids":
         return sorted(candidates, key=lambda c: (c.priority, -c.usage.get(resource, 0)))
 

@@ -1,4 +1,4 @@
-"""Eviction thresholds such as `memory.available<100Mi`. Pure."""
+"""Eviction thresholds such as `memory.available<100Mi`. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class SignalValue:
 
 @dataclass(frozen=True)
 class Threshold:
-    """A threshold. `text` is an amount or a percentage. A hard threshold has no grace period."""
+    """An eviction threshold.
+
+    `text` is a quantity or a percentage. A threshold without a grace period is a hard threshold.
+    """
 
     signal: str
     text: str

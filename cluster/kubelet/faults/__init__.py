@@ -1,1 +1,4 @@
-"""Faults of users' pods: see docs/pod-faults.md. `catalogue` lists them for `actors.injection`."""
+"""Fault injection into users' pods (see docs/pod-faults.md).
+
+`catalogue` lists the available faults for `actors.injection`.
+"""

@@ -1,4 +1,4 @@
-"""The faults that a kubelet can inject into its pods, by the names that experiments use."""
+"""Lists the faults that a kubelet can inject into its pods, keyed by their names in experiments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An offset of the clocks that a container's processes read."""
+"""A fault that shifts the clocks that a container's processes read."""
 
 from __future__ import annotations
 

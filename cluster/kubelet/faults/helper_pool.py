@@ -1,4 +1,7 @@
-"""Starts, updates and stops the helper processes. `helpers.serving` describes the protocol."""
+"""Starts, updates and stops the helper processes that apply faults to containers.
+
+See `helpers.serving` for the protocol.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ _BOOT = (
 
 @dataclass(frozen=True)
 class Rule:
-    """One injection's part in one helper."""
+    """The settings and observed effects of one injected fault in one helper process."""
 
     key: str
     settings: Json
@@ -42,12 +45,12 @@ class Rule:
 
 
 def record_path(data_dir: str, pod_uid: str, name: str) -> str:
-    """Return the path of a helper's record, which also identifies the helper."""
+    """Return the path of a fault helper's state file, which also identifies the helper."""
     return os.path.join(data_dir, "pods", pod_uid, "faults", f"{name}.json")
 
 
 class _Helper:
-    """One helper process. Methods raise OSError."""
+    """A handle on one fault helper process. Its methods raise OSError."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -91,7 +94,7 @@ class _Helper:
             self._response.set_result(message)
 
     async def apply(self, without: str = "") -> str:
-        """Send the rules and return the helper's warning."""
+        """Send all rules except `without` to the helper, and return its warning, if any."""
         self._response = asyncio.get_running_loop().create_future()
         rules = {key: rule.settings for key, rule in self.rules.items() if key != without}
         self._link.send(json.dumps(rules).encode())
@@ -116,7 +119,7 @@ class HelperPool:
         self._locks = weakref.WeakValueDictionary[str, asyncio.Lock]()
 
     def start(self) -> None:
-        """Undo the faults whose helpers were killed together with the last kubelet."""
+        """Undo the faults whose helper processes were killed along with the previous kubelet."""
         for path in glob.glob(record_path(glob.escape(self._data_dir), "*", "*")):
             self._tasks.run("repair after a fault", self._repair_abandoned(path), path)
 
@@ -124,7 +127,10 @@ class HelperPool:
         await asyncio.gather(*(helper.stop() for helper in list(self._helpers.values())))
 
     async def add(self, path: str, record: Json, rule: Rule) -> None:
-        """Activate a rule. Raises OSError; the caller must call `remove` in any case."""
+        """Activate a fault rule in its helper process, starting the helper if necessary.
+
+        Raises OSError. The caller must call `remove` later, even if this call fails.
+        """
         async with self._lock(path):
             if (helper := self._helpers.get(path)) is None:
                 await self._repair(path)
@@ -171,7 +177,7 @@ class HelperPool:
                 await self._repair(path)
 
     async def _repair(self, path: str) -> None:
-        """Run a helper without rules, if the last one did not clean up."""
+        """Undo a fault that an earlier helper left behind, by running a helper with no rules."""
         if not os.path.exists(path):
             return
         helper = _Helper(path)

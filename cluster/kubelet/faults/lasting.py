@@ -1,4 +1,4 @@
-"""Keeps a helper's fault applied to the selected containers of a pod, across their restarts."""
+"""Keeps a fault applied to the selected containers of a pod, even when they restart."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cluster.kubelet.runtimes.helpers.bundle import Json
 
 _POLL_S = 0.05
 _MARGIN_S = 1.0
-"""The kubelet ends a fault on time. The helper does so this much later, if the kubelet hangs."""
+"""The kubelet removes a fault on time. If it hangs, the helper does so after this extra delay."""
 
 
 @dataclass(frozen=True)
@@ -36,8 +36,11 @@ class Plan:
 
 
 Planner = Callable[[TargetContainer, Injection], Awaitable[Plan | None]]
-"""Changes nothing. Returns None if the fault does not concern the container. Raises ActorError if
-the fault cannot work."""
+"""Plans a fault without side effects.
+
+Returns None if the fault does not apply to the container, and raises ActorError if the fault cannot
+work.
+"""
 
 
 class LastingFault:

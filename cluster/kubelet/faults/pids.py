@@ -1,4 +1,4 @@
-"""Exhausts the node's process IDs: no pod can start a process or a thread."""
+"""A fault that exhausts the node's process IDs, so that no pod can start a process or thread."""
 
 from __future__ import annotations
 
@@ -30,7 +30,11 @@ except BlockingIOError:
 
 
 class PidExhaustion:
-    """If the kubelet is killed, the next kubelet resets the limit when it sets up its cgroups."""
+    """Lowers the PID limit of the node's pods.
+
+    If the kubelet is killed during the fault, the next kubelet resets the limit when it sets up its
+    cgroups.
+    """
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -73,7 +77,7 @@ class PidExhaustion:
 
 
 def _is_fork_refused(tree: Tree) -> bool:
-    """Fork in a cgroup next to the pods, which the same limit applies to."""
+    """Verify the PID limit by trying to fork in a test cgroup that shares it with the pods."""
     command = [sys.executable, "-I", "-S", "-c", _TEST, *tree.members_files(_TEST_GROUP)]
     try:
         tree.create(_TEST_GROUP)

@@ -1,4 +1,4 @@
-"""Reads the numbers in an injection's settings."""
+"""Reads numeric values from the settings of a fault injection."""
 
 from __future__ import annotations
 

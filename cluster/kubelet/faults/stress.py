@@ -37,7 +37,7 @@ async def plan_memory(target: TargetContainer, injection: Injection) -> Plan:
 
 
 def _memory_limit(target: TargetContainer) -> int:
-    """Return the container's limit, else the pod's, else the node's allocatable memory."""
+    """Return the container's memory limit, falling back to the pod's and then the node's."""
     node, pod = target.pod.node, target.pod.runner.allocated_pod
     limit = node.resources_of(pod, target.spec).memory_limit_bytes
     return limit or quantity.value(node.allocatable["memory"])

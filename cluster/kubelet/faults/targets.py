@@ -37,7 +37,10 @@ class TargetPod:
 
 
 def find(node: Node, runners: Mapping[str, PodRunner], injection: Injection) -> TargetPod:
-    """Raises ActorError unless the pod is on this node and a selected container is running."""
+    """Find the pod that a fault injection targets.
+
+    Raises ActorError unless the pod is on this node and at least one selected container is running.
+    """
     named = injection.settings["pod"]
     key = f"{named['namespace']}/{named['name']}"
     runner = runners.get(named["uid"]) or _static(runners, named["uid"])
@@ -65,7 +68,7 @@ def _static(runners: Mapping[str, PodRunner], mirror_uid: str) -> PodRunner | No
 
 @dataclass(frozen=True)
 class TargetContainer:
-    """A running container whose processes are processes of the host."""
+    """A running container whose processes are visible on the host."""
 
     pod: TargetPod
     container: Container
@@ -103,7 +106,10 @@ class TargetContainer:
 
 
 async def locate(pod: TargetPod, container: Container) -> TargetContainer | None:
-    """Return None if the container has exited. Raises ActorError if it runs in a sandbox."""
+    """Find a container's process on the host, or return None if the container has exited.
+
+    Raises ActorError if the container runs in a sandbox that hides its processes.
+    """
     runtime = pod.node.runtime
     try:
         pid = 0

@@ -1,4 +1,4 @@
-"""Delays, errors and wrong data in a container's I/O on one volume."""
+"""A fault that injects delays, errors and corrupt data into a container's I/O on one volume."""
 
 from __future__ import annotations
 
@@ -140,7 +140,11 @@ def _check_host(node: str) -> None:
 
 
 def _check_directory(target: TargetContainer, volume_path: str) -> None:
-    """Only the parent is resolved: an active fault may delay or fail operations on the volume."""
+    """Check that the volume's mount point in the container is a directory.
+
+    Only the parent directory is opened, because an active fault may delay or fail operations on the
+    volume itself.
+    """
     parent, name = os.path.split(volume_path)
     with (
         paths.directory(f"/proc/{target.pid}/root") as root,

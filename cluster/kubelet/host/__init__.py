@@ -1,1 +1,1 @@
-"""The node itself: its capacity, directories, Node object, plugins and shutdown."""
+"""Manages the node itself: its capacity, directories, Node object, plugins and shutdown."""

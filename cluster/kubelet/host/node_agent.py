@@ -57,7 +57,7 @@ class NodeAgent:
         status_s: float,
         pressure: Callable[[], Collection[str]] = frozenset,
     ) -> None:
-        """`pressure` returns the active pressure conditions, and is called for each report."""
+        """Create the agent. `pressure` returns the active pressure conditions for each report."""
         self._pressure = pressure
         self._client = client
         self._seams = seams
@@ -146,7 +146,7 @@ class NodeAgent:
     async def _registered_node(self) -> Object:
         """Return the Node object, creating it if needed.
 
-        Its labels are updated only once, so that users can change them afterwards.
+        The node's labels are set only on the first call, so that users can change them afterwards.
         """
         facts = self._facts
         labels = node_object.labels(facts.name, facts.labels)

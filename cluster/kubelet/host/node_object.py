@@ -1,4 +1,7 @@
-"""Builds the Node object: labels, capacity, addresses and conditions. Pure."""
+"""Builds the Node object: labels, capacity, addresses and conditions.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -45,9 +48,11 @@ def labels(node_name: str, more: Mapping[str, str]) -> dict[str, str]:
 
 
 def told_by_others(old: Object, own: Collection[str]) -> dict[str, str | None]:
-    """Return the allocatable amounts of extended resources that others added to the capacity.
+    """Return allocatable amounts for the extended resources that other clients added to the
+    node.
 
-    A resource that was removed from the capacity maps to None.
+    Each amount equals the resource's capacity. A resource that was removed from the capacity maps
+    to None.
     """
     status = old.get("status") or {}
     capacity = status.get("capacity") or {}
@@ -71,7 +76,7 @@ def is_cordon_over(seen: Object, now_s: float) -> bool:
 
 
 def is_outdated(seen: Object, own: Collection[str]) -> bool:
-    """Whether others have changed the node's extended resources since the last report."""
+    """Whether another client has changed the node's extended resources since the last report."""
     given = (seen.get("status") or {}).get("allocatable") or {}
     return any(given.get(name) != amount for name, amount in told_by_others(seen, own).items())
 
@@ -157,9 +162,9 @@ def handler(name: str, *, maps_users: bool, read_only_below: bool) -> Object:
 
 
 def all_addresses(own: Sequence[Object], old: Object) -> list[Object]:
-    """Build a replacing patch of addresses, keeping other types that a cloud has set.
+    """Build a patch that replaces the node's addresses but keeps other types set by a cloud.
 
-    A merge would leave only one address of each type.
+    A strategic merge would keep only one address of each type.
     """
     types = {each["type"] for each in own}
     present = (old.get("status") or {}).get("addresses") or ()
@@ -208,7 +213,7 @@ def lease(name: str, node_uid: str, lease_s: float, now_s: float) -> Object:
     }
 
 
-# Builds the image list for a Node's status. Pure.
+# The following code builds the image list for a Node's status.
 
 
 def image_list(images: Iterable[Image]) -> list[dict[str, Any]]:

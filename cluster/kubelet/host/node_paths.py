@@ -15,7 +15,7 @@ KUBELET_ROOT = "/var/lib/kubelet"
 
 class NodePaths:
     def __init__(self, data_dir: str, mounts: Mapping[str, Any] | None = None) -> None:
-        """`mounts`: see `KubeletSettings.mounts`."""
+        """Set up the path mapping. `mounts` has the format of `KubeletSettings.mounts`."""
         self._mounts = dict(sorted((mounts or {}).items(), key=lambda each: -len(each[0])))
         self._folders = {
             KUBELET_ROOT: data_dir,
@@ -25,7 +25,7 @@ class NodePaths:
         """The host path of each directory, by the path that pods use."""
 
     def on_machine(self, path: str) -> str:
-        """Translate a node path, as a pod writes it, to the host."""
+        """Translate a path on the node, as it appears in a pod spec, to the real host path."""
         return _moved(path, self._folders)
 
     def of_volume(self, path: str) -> tuple[str, bool]:

@@ -1,7 +1,7 @@
-"""Graceful node shutdown: stops the pods in time, critical ones last, and reports it.
+"""Graceful node shutdown, which stops regular pods and then critical pods within a time limit.
 
-To start it, create the file `shutdown` in the node's directory, for example in a systemd unit's
-ExecStop. When the file is removed, the node accepts pods again.
+To start a shutdown, create the file `shutdown` in the node's directory, for example in a systemd
+unit's ExecStop. When the file is removed, the node accepts pods again.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _POLL_S, _STEP_S = 1.0, 0.05
 
 
 class NodeShutdown:
-    """Handles a shutdown within `grace_s`, of which the last `critical_s` is for critical pods."""
+    """Shuts a node down within `grace_s`. The last `critical_s` are reserved for critical pods."""
 
     def __init__(
         self,

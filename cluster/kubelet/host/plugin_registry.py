@@ -32,7 +32,10 @@ _SERVICE = "/pluginregistration.Registration"
 
 @dataclass(frozen=True)
 class Plugin:
-    """A plugin's own description. `socket` is for registration, and `endpoint` for its service."""
+    """The information that a plugin reports about itself.
+
+    `socket` is its registration socket, and `endpoint` is the socket of its service.
+    """
 
     type: str
     name: str
@@ -54,14 +57,17 @@ class PluginHandler(Protocol):
         """Register a plugin. Raises PluginRefused, ApiError or ClientError."""
 
     async def remove(self, plugin: Plugin) -> None:
-        """Deregister a plugin whose socket is gone. It is removed even if this raises."""
+        """Deregister a plugin whose socket is gone.
+
+        The plugin is dropped even if this call fails.
+        """
 
 
 class PluginRegistry:
     def __init__(
         self, clock: Clock, paths: NodePaths, handlers: Mapping[str, PluginHandler]
     ) -> None:
-        """`handlers` is keyed by plugin type, such as CSIPlugin."""
+        """Create the registry. `handlers` is keyed by plugin type, such as CSIPlugin."""
         self._clock, self._paths, self._handlers = clock, paths, handlers
         self._folder = paths.on_machine(f"{KUBELET_ROOT}/plugins_registry")
         self._plugins: dict[Socket, Plugin] = {}
@@ -76,7 +82,7 @@ class PluginRegistry:
         await self._tasks.stop()
 
     async def _run(self) -> None:
-        """Poll every second. Plugins rarely change, and listing a directory is very cheap."""
+        """Poll the registration directory every second for added and removed plugin sockets."""
         while True:
             found = sockets.listed(self._folder)
             for socket in self._plugins.keys() - found:
@@ -93,7 +99,7 @@ class PluginRegistry:
             log.warning("failed to deregister plugin %s: %s", plugin.name, error)
 
     async def _register(self, socket: Socket) -> None:
-        """Register one plugin in its own task, so that a hanging plugin blocks no other."""
+        """Register one plugin. This runs in its own task, so a hung plugin cannot block others."""
         from cluster.csi.channel import CallFailed, Channel
 
         try:

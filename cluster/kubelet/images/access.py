@@ -36,7 +36,10 @@ def from_config(
     clock: Clock,
     providers: CredentialProviders | None = None,
 ) -> ImageAccess:
-    """Build from config. `kind` separates the host's image services. Raises ValueError."""
+    """Build the image access layer from the kubelet's settings. Raises ValueError.
+
+    `kind` names the image service, because each service on a host keeps separate pull records.
+    """
     store = config["image_store"] or os.path.join(config["data_dir"], "images")
     records = PullRecords(os.path.join(store, "pulls", kind), config["node_name"], clock)
     verification = Verification(**(config["image_credentials"] or {}))
@@ -77,7 +80,7 @@ class ImageAccess:
         return matching is not None
 
     async def pull(self, reference: str, secrets: Secrets, pod: Object | None = None) -> Image:
-        """Pull an image. Raises PullFailed, or Unreachable with a possible fallback image."""
+        """Pull an image. Raises PullFailed, or Unreachable, which may include a fallback image."""
         name, is_known = str(parse(reference)), True
         await self._settle(name)
         try:
@@ -109,7 +112,10 @@ class ImageAccess:
         return found
 
     async def _pull(self, reference: str, known: Known) -> tuple[Image, Source]:
-        """Try each of the pod's credentials, or pull anonymously. Also return which worked."""
+        """Pull an image with each credential in turn, or anonymously if there are none.
+
+        Return the image and the source of the credential that worked.
+        """
         failure = PullFailed("no credentials")
         tries: list[tuple[Credentials | None, Source]] = [*known]
         for each, source in tries or [(None, None)]:
@@ -126,7 +132,10 @@ class ImageAccess:
             self._providers.forget(pod_uid)
 
     async def _settle(self, name: str) -> None:
-        """Record the image from an interrupted pull as pulled, with no verified credentials."""
+        """Create the missing pull record if an earlier pull of this image was interrupted.
+
+        The record lists no credentials, so pods must verify theirs with the registry.
+        """
         if self.records.is_pulling(name):
             image = await self.service.find(name)
             if image not in (None, HOST_IMAGE) and self.records.get(image.id) is None:

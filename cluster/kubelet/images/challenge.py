@@ -1,6 +1,6 @@
-"""Parses a registry's `WWW-Authenticate` challenge and its token response. Pure.
+"""Parses a registry's `WWW-Authenticate` challenge and its token response.
 
-See the distribution project's "Token Authentication" specification.
+See the distribution project's "Token Authentication" specification. This module performs no I/O.
 """
 
 from __future__ import annotations

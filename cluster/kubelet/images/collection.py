@@ -1,7 +1,7 @@
-"""Image garbage collection, by upstream's rules. `choose` is pure.
+"""Image garbage collection, following the upstream kubelet's rules.
 
-Above the high threshold, the least recently used images are removed until disk usage is at the low
-threshold. Recently pulled images are kept.
+When disk usage exceeds the high threshold, the least recently used images are removed until it
+falls to the low threshold. Recently pulled images are kept.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ PERIOD_S = 300.0
 
 @dataclass(frozen=True)
 class Thresholds:
-    """Disk usage thresholds.
+    """The thresholds for image garbage collection.
 
-    Images younger than `min_age_s` are kept. Images unused for `max_age_s` are removed regardless
-    of disk usage, unless that is 0.
+    Images younger than `min_age_s` are kept. If `max_age_s` is not 0, images that have been unused
+    for that long are removed regardless of disk usage.
     """
 
     high_percent: int = 85
@@ -91,7 +91,7 @@ def choose(
     min_age_s: float,
     unused_s: float = 0.0,
 ) -> list[Image]:
-    """Return the removable images in order. They must have been unused for `unused_s`."""
+    """Return the images that have been unused for `unused_s`, in the order of their removal."""
     free = [each for each in images if not each.pinned and not is_used(each, in_use)]
     old = [each for each in free if now_s - seen[each.id].first_s >= min_age_s]
     old = [each for each in old if now_s - seen[each.id].last_s >= unused_s]

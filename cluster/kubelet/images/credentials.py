@@ -1,4 +1,4 @@
-"""Reads registry credentials from a pod's Secrets. Pure."""
+"""Reads registry credentials from a pod's Secrets. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DOCKER_HUB = ("index.docker.io", "docker.io", "registry-1.docker.io")
 
 
 def of_secrets(secrets: Iterable[Object], name: Reference) -> list[tuple[Credentials, PullSecret]]:
-    """Return the credentials for an image, most specific first. Malformed Secrets are empty."""
+    """Return the credentials for an image, most specific first. Malformed Secrets are ignored."""
     found = [
         (len(where), credentials, _source(secret, credentials))
         for secret in secrets
@@ -52,7 +52,10 @@ def _entries(secret: Object) -> dict[str, Object]:
 
 
 def fits(where: str, name: Reference) -> bool:
-    """Match a host, with optional wildcards, port and path prefix, like upstream's keyring."""
+    """Whether a registry pattern matches an image, like the upstream credential keyring.
+
+    The pattern is a host name with optional wildcards, port and path prefix.
+    """
     where = where.removeprefix("https://").removeprefix("http://").rstrip("/")
     host, _, path = where.partition("/")
     if path in ("v1", "v2"):

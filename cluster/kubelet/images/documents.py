@@ -1,6 +1,7 @@
-"""Parses image manifests, indexes and configs. Pure.
+"""Parses image manifests, indexes and configs.
 
 It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in media types.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -119,7 +120,7 @@ class ManifestSearch:
     """A depth-first search for the manifest of one platform in an index and its nested indexes."""
 
     def __init__(self, architecture: str) -> None:
-        """`architecture` is Go's name, such as amd64 or arm64."""
+        """Start a search. `architecture` is a GOARCH value, such as amd64 or arm64."""
         self._architecture = architecture
         self._waiting: list[Descriptor] = []
         self._indexes = 0
@@ -140,7 +141,11 @@ class ManifestSearch:
 
 
 def _preference(entry: Descriptor) -> tuple[bool, ...]:
-    """Prefer entries that name the platform, then manifests, then the base variant."""
+    """Return a sort key for index entries.
+
+    Entries that name the platform come first, then manifests before nested indexes, then entries
+    without a CPU variant.
+    """
     return not entry.platform, entry.media_type in INDEXES, bool(entry.platform.get("variant"))
 
 

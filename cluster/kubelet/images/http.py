@@ -28,7 +28,7 @@ class RequestFailed(Exception):
 
 
 class Unreachable(RequestFailed):
-    """The server cannot be reached: DNS, routing, a refusal, a timeout or a proxy error."""
+    """The server cannot be reached because of a DNS, routing, connection or proxy failure."""
 
 
 class NotTls(RequestFailed):
@@ -72,7 +72,10 @@ class StreamedResponse:
 async def get(
     network: Network, endpoint: Endpoint, target: str, headers: Mapping[str, str]
 ) -> AsyncIterator[StreamedResponse]:
-    """Send a GET and follow redirects. Other hosts get no Authorization. Raises RequestFailed."""
+    """Send a GET request and follow redirects. Raises RequestFailed.
+
+    The Authorization header is not forwarded to other hosts.
+    """
     sent, at = dict(headers), endpoint
     for _ in range(_REDIRECTS_MAX):
         connection = await _connect(network, at)

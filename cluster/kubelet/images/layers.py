@@ -1,10 +1,10 @@
-"""Unpack the layers of an untrusted image into one directory.
+"""Unpacks the layers of an untrusted image into one directory.
 
-Every path of a layer is resolved by file descriptor, one component at a time, as if the directory
-were `/`: the kernel never follows a symbolic link or `..` for us. Attributes are set through the
-descriptor of an entry when the entry is created, because a later entry may replace any part of its
+Every path in a layer is resolved by file descriptor, one component at a time, as if the directory
+were `/`. The kernel is never asked to follow a symbolic link or `..`. Attributes are set through an
+entry's descriptor when the entry is created, because a later entry may replace any part of its
 path. Device nodes are skipped, since containers have their own /dev. Sizes and counts are bounded.
-Whiteouts and order: OCI image specification, "Image Layer Filesystem Changeset".
+Whiteouts and ordering follow "Image Layer Filesystem Changeset" in the OCI image specification.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class Bounds:
 
 @dataclass
 class UnpackTotals:
-    """Totals of an unpacking. `skipped` counts devices and names that are invalid on disk."""
+    """Running totals while unpacking an image. `skipped` counts device nodes and invalid names."""
 
     size_bytes: int = 0
     entries: int = 0
@@ -83,7 +83,7 @@ class UnpackTotals:
 
 
 class _Member(tarfile.TarInfo):
-    """A tar header with size-limited extensions, which the library reads into memory."""
+    """A tar header that limits the size of extended headers, which tarfile reads into memory."""
 
     def _proc_member(self, tar: tarfile.TarFile) -> tarfile.TarInfo:
         if self.type in _EXTENSIONS and self.size > _METADATA_SIZE_BYTES_MAX:
@@ -129,7 +129,10 @@ def decompressed(file: IO[bytes]) -> IO[bytes]:
 def unpack(
     layer: IO[bytes], root: str, bounds: Bounds, so_far: UnpackTotals, diff_id: str = ""
 ) -> None:
-    """Apply one layer to `root`. Raises BadImage, also if its digest is not `diff_id`."""
+    """Unpack one layer into `root`.
+
+    Raises BadImage if it is invalid or does not match `diff_id`.
+    """
     try:
         # Allow for tar headers and padding in addition to the file contents.
         most = (bounds.size_bytes - so_far.size_bytes) + (bounds.entries + 1) * 2048
@@ -150,7 +153,10 @@ def unpack(
 
 @dataclass(frozen=True)
 class _Entry:
-    """A name in an open directory. `path` starts at the root and contains no symbolic links."""
+    """A directory entry, identified by its open parent directory and its path from the root.
+
+    The path contains no symbolic links.
+    """
 
     parent: int
     path: tuple[str, ...]
@@ -223,7 +229,9 @@ class _Layer:
             self._hide(_Entry(marker.parent, (*marker.path[:-1], target)))
 
     def _hide(self, entry: _Entry) -> None:
-        """Remove the content of lower layers at `entry`, but nothing that this layer wrote."""
+        """Apply a whiteout: remove what lower layers put at `entry`, but keep this layer's
+        files.
+        """
         if entry.path not in self._own:
             entry.remove()
         elif entry.is_directory():
@@ -285,7 +293,7 @@ class _Layer:
             self._set_attributes(fifo, member)
 
     def _symbolic_link(self, member: tarfile.TarInfo, entry: _Entry) -> None:
-        """Create the link with any target: `_located` never follows a link out of the root."""
+        """Create a symbolic link. Any target is safe, because `_located` never leaves the root."""
         if not member.linkname or len(os.fsencode(member.linkname)) > _PATH_BYTES_MAX:
             raise BadImage(f"{member.name!r}: invalid link")
         name, parent = entry.name, entry.parent
@@ -359,7 +367,7 @@ def _parts(name: str) -> list[str]:
 
 @contextlib.contextmanager
 def _located(root: int, parts: Sequence[str], *, create: bool) -> Iterator[_Entry]:
-    """Open the parent directory of `parts`. With `create`, create the directories on the way."""
+    """Open the parent directory of a path. If `create` is set, create missing directories."""
     with contextlib.ExitStack() as stack:
         path = (*_resolve(root, parts[:-1]), parts[-1])
         parent = root

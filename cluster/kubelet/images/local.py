@@ -39,7 +39,7 @@ HOST_FILES = ("never", "offline", "always")
 
 @dataclass(frozen=True)
 class UnpackedImage:
-    """An unpacked image. It is kept until the caller closes the descriptor `lock`."""
+    """An unpacked image. It cannot be removed until the caller closes the descriptor `lock`."""
 
     root: str
     lock_path: str
@@ -49,9 +49,10 @@ class UnpackedImage:
 
 
 def from_config(config: Mapping[str, Any], data_dir: str, seams: Seams) -> LocalImages:
-    """Build from `image_store` (default DATA/images), `registries`, `proxies` and `host_files`.
+    """Build the image service from the kubelet's settings. Raises ValueError.
 
-    Raises ValueError.
+    The settings used are `image_store` (default DATA/images), `registries`, `proxies` and
+    `host_files`.
     """
     store = ImageStore(config["image_store"] or os.path.join(data_dir, "images"))
     registries = settings.parse(config["registries"] or {}, config["proxies"])
@@ -59,7 +60,7 @@ def from_config(config: Mapping[str, Any], data_dir: str, seams: Seams) -> Local
 
 
 class LocalImages:
-    """Implements `images.ImageService`."""
+    """The `images.ImageService` of the process runtime, backed by the host's image store."""
 
     def __init__(
         self,
@@ -103,14 +104,18 @@ class LocalImages:
         try:
             os.close(await self._use(stored))
         except (BadImage, OSError) as error:
-            # It is invalid for good, so it must not count as present.
+            # A malformed image can never be unpacked, so it must not count as present.
             if isinstance(error, BadImage):
                 await asyncio.to_thread(self._drop, stored.image_id)
             raise PullFailed(f"failed to unpack image {reference!r}: {error}") from None
         return _image(stored)
 
     def _instead(self, reference: str, name: Reference) -> Image | None:
-        """Return the fallback for an unreachable registry: the local image, else host files."""
+        """Return the image to use if the registry is unreachable, or None if there is no
+        fallback.
+
+        A locally stored image is preferred to running on the host's files.
+        """
         if self.host_files != "offline":
             return None
         stored = self._find(reference, name)
@@ -155,7 +160,7 @@ class LocalImages:
         return [_image(stored) for stored in self.store.images()]
 
     async def remove(self, image_id: str) -> None:
-        """Remove an image. Raises InUse without removing anything."""
+        """Remove an image. If the image is in use, raise InUse and remove nothing."""
         await asyncio.to_thread(self._remove, image_id)
 
     def _remove(self, image_id: str) -> None:

@@ -38,7 +38,7 @@ _AS_IT_WAS = 'Image "{}" is used as it is here, though its pull policy is Always
 
 
 class ImageNotReady(Exception):
-    """The container must wait for its image, with this reason, and be retried later."""
+    """A container's image is not available yet. The error holds the container's waiting reason."""
 
     def __init__(self, reason: str, message: str, retry_s: float) -> None:
         super().__init__(message)
@@ -47,10 +47,10 @@ class ImageNotReady(Exception):
 
 @dataclass(frozen=True)
 class Request:
-    """The image request for a container's next start.
+    """A request for the image that a container needs in order to start.
 
-    `secrets` returns the existing pull secrets. `changed` is called when a pull has finished,
-    successfully or not, and the caller should then ask again.
+    `secrets` returns the pod's existing pull secrets. `changed` is called when a pull has finished
+    or failed, and the caller should then repeat the request.
     """
 
     pod_uid: str
@@ -104,7 +104,7 @@ def pull_secrets(pod: Object) -> list[str]:
 
 
 def policy_of(container: Mapping[str, Any]) -> str:
-    """Return a container's pull policy, with the API server's default."""
+    """Return a container's pull policy, applying the API server's default if it is unset."""
     given = container.get("imagePullPolicy")
     if given:
         return str(given)

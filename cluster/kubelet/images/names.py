@@ -1,4 +1,7 @@
-"""Parses image references, with the grammar of the distribution project. Pure."""
+"""Parses image references, with the grammar of the distribution project.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ class InvalidName(ValueError):
 
 @dataclass(frozen=True)
 class Reference:
-    """An image reference by `tag`, `digest` ("sha256:HEX") or both. The digest takes precedence."""
+    """An image reference with a `tag`, a `digest` ("sha256:HEX") or both.
+
+    If both are present, the digest takes precedence.
+    """
 
     registry: str
     repository: str
@@ -53,7 +59,10 @@ class Reference:
 
 
 def parse(text: str) -> Reference:
-    """Parse a reference. `busybox` is docker.io/library/busybox:latest. Raises InvalidName."""
+    """Parse an image reference. Raises InvalidName.
+
+    Short names are expanded, so `busybox` becomes docker.io/library/busybox:latest.
+    """
     head, at, digest = text.partition("@")
     if at and not is_digest(digest):
         raise InvalidName(f"{text!r}: the digest must be sha256: and 64 hexadecimal digits")
@@ -71,7 +80,11 @@ def parse(text: str) -> Reference:
 
 
 def _split_registry(head: str) -> tuple[str, str]:
-    """Split off the first component if it looks like a host: a dot, a port, or localhost."""
+    """Split a name into registry and repository.
+
+    The first component is the registry only if it looks like a host, for example because it has a
+    dot or a port, or is localhost.
+    """
     first, slash, rest = head.partition("/")
     is_host = "." in first or ":" in first or first == "localhost" or first != first.lower()
     if not slash or not is_host:

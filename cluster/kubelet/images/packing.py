@@ -239,7 +239,7 @@ def from_root(
 
 
 def _reproducible(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Filter archive members. Devices are left out of an image."""
+    """Filter the members of a layer archive, omitting device nodes."""
     return None if member.ischr() or member.isblk() else member
 
 

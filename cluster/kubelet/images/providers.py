@@ -95,7 +95,10 @@ class CredentialProviders:
         return [(auths[where], account.source) for where in fitting]
 
     async def _account(self, wish: TokenWish, pod: Object) -> _Account | None:
-        """Return the account data, or None to skip the plugin. Raises ApiError or ClientError."""
+        """Return the service account data to send to a plugin, or None to skip the plugin.
+
+        Raises ApiError or ClientError.
+        """
         name = (pod.get("spec") or {}).get("serviceAccountName")
         if not name:
             return None if wish.is_required else _Account()

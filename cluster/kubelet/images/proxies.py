@@ -1,6 +1,7 @@
-"""Selects the HTTP proxy for a server from HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Pure.
+"""Selects the HTTP proxy for a server from HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
 
-The settings have the keys of `urllib.request.getproxies_environment`: `https`, `http`, `no`.
+The settings have the keys of `urllib.request.getproxies_environment`: `https`, `http`, `no`. This
+module performs no I/O.
 """
 
 from __future__ import annotations

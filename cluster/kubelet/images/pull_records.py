@@ -24,7 +24,11 @@ _VERSION = "kubelet.config.k8s.io/v1beta1"
 
 
 class PullRecords:
-    """The records in `folder`. `node` distinguishes the intents of kubelets that share it."""
+    """Stores image pull records in `folder`.
+
+    Several kubelets can share the directory, so each marks its pulls in progress with its `node`
+    name.
+    """
 
     def __init__(self, folder: str, node: str, clock: Clock) -> None:
         self._pulled = os.path.join(folder, "pulled")
@@ -33,7 +37,10 @@ class PullRecords:
         self._count: Counter[str] = Counter()
 
     def get(self, image_id: str) -> Mapping[str, Access] | None:
-        """Return an image's access by untagged name, or None if no kubelet has pulled it."""
+        """Return the credentials that may use an image, by repository name.
+
+        Return None if no kubelet has pulled the image.
+        """
         try:
             with open(self._record(image_id), encoding="utf-8") as file:
                 return _accesses(json.load(file))
@@ -50,7 +57,7 @@ class PullRecords:
         self._write(self._record(image_id), record)
 
     def keep_only(self, image_ids: Collection[str], before_s: float) -> None:
-        """Delete the records of missing images that were written before `before_s`."""
+        """Delete the records that predate `before_s`, except those of the given images."""
         kept = {self._record(each) for each in image_ids}
         for path in glob.glob(os.path.join(glob.escape(self._pulled), "sha256-*")):
             with contextlib.suppress(FileNotFoundError):
@@ -67,7 +74,7 @@ class PullRecords:
         self._write(self._note(image, self._node), note)
 
     def end(self, image: str, is_known: bool = True) -> None:
-        """Remove a pull intent, unless the outcome of the pull is unknown."""
+        """Remove the marker for a pull in progress, unless the outcome of the pull is unknown."""
         self._count[image] -= 1
         if self._count[image] <= 0:
             del self._count[image]

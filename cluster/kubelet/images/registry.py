@@ -188,7 +188,7 @@ class RepositoryClient:
             return await got.body(_TOKEN_SIZE_BYTES_MAX)
 
     async def _error(self, response: StreamedResponse) -> RegistryError:
-        """Build an error in the wording of upstream's runtimes, which tools match."""
+        """Build a pull error in the wording of standard runtimes, because tools match on the text."""
         said = ""
         with contextlib.suppress(RequestFailed):
             said = _message(await response.body(_ERROR_SIZE_BYTES_MAX))
@@ -215,7 +215,10 @@ def _message(body: bytes) -> str:
 
 
 def _locked(path: str) -> BinaryIO | None:
-    """Lock a partial file. Return None if another process holds it or has just finished."""
+    """Open and lock a partial download.
+
+    Return None if another process holds the lock or has just finished the download.
+    """
     part: BinaryIO = open(path, "ab")  # noqa: SIM115  # the caller closes it
     try:
         fcntl.flock(part, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -227,7 +230,7 @@ def _locked(path: str) -> BinaryIO | None:
     return None
 
 
-# Decide whether and when to repeat a request that a registry rejected. Pure.
+# The following code decides whether and when to retry a request that a registry rejected.
 
 
 def retry_delay_s(status: int, retry_after: str, attempt: int, wall_s: float) -> float | None:

@@ -1,9 +1,8 @@
-"""Unpacked images: root directories that containers share. All calls block.
+"""Manages the unpacked root directories of images, which containers share. All calls block.
 
-`STORE/roots/HEX/fs` is the root directory of the image with the ID HEX. Its users, which are
-kubelets and each container's monitor process, hold a shared lock on `STORE/roots/HEX/lock`. The
-kernel releases the lock when a process exits, so it cannot leak. Removal takes the lock
-exclusively.
+`STORE/roots/HEX/fs` is the root directory of the image with the ID HEX. Kubelets and container
+monitors that use the image hold a shared lock on `STORE/roots/HEX/lock`. The kernel releases the
+lock when a process exits, so it cannot leak. Removing an image requires an exclusive lock.
 """
 
 from __future__ import annotations
@@ -42,7 +41,10 @@ class Roots:
         return os.path.isdir(self.root(image_id))
 
     def use(self, image: StoredImage) -> int:
-        """Unpack an image if needed and return a lock descriptor to close. Raises BadImage."""
+        """Unpack an image if needed, and take a shared lock on it. Raises BadImage.
+
+        Return the lock's file descriptor, which the caller must close.
+        """
         while True:
             lock = self._lock(image.image_id)
             fcntl.flock(lock, fcntl.LOCK_SH)
@@ -58,14 +60,14 @@ class Roots:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def _is_current(self, image_id: str, lock: int) -> bool:
-        """Whether the locked file is still at its path, or has been removed."""
+        """Whether the locked file is still the image's lock file and has not been removed."""
         try:
             return os.path.samestat(os.fstat(lock), os.stat(self.path(image_id) + "/lock"))
         except FileNotFoundError:
             return False
 
     def _unpack(self, image: StoredImage) -> None:
-        """Unpack into a temporary directory and rename it, so that it appears complete."""
+        """Unpack an image atomically, by filling a temporary directory and then renaming it."""
         with self._only_one(image.image_id):
             if self.is_unpacked(image.image_id):
                 return

@@ -1,13 +1,13 @@
-"""How a node reaches registries. Pure, except for `check_file`.
+"""Parses the settings that define how a node reaches image registries.
 
     registries:
-      docker.io: {mirrors: ["http://10.0.0.5:5000"]}     tried in this order, before the registry
-      quay.io: {server: "https://quay.example.com"}      where the registry itself answers
+      docker.io: {mirrors: ["http://10.0.0.5:5000"]}     tried in order, before the registry
+      quay.io: {server: "https://quay.example.com"}      the registry's actual address
       10.0.0.5:5000: {plain_http: true}
-      registry.example.com: {ca: /etc/ca.pem}     or {insecure: true}: any certificate will do
+      registry.example.com: {ca: /etc/ca.pem}     or {insecure: true} to skip verification
       "*": {}                                     every other registry
 
-All of it may be left out.
+All settings are optional. Only `check_file` performs I/O.
 """
 
 from __future__ import annotations
@@ -94,9 +94,10 @@ def parse(value: Any, proxies: Mapping[str, str] | None = None) -> Registries:
 
 
 def check_file(value: Mapping[str, Any]) -> None:
-    """Reject mistakes in a new --registries file. Raises ValueError.
+    """Validate a newly supplied --registries file. Raises ValueError.
 
-    `parse` omits these checks so that clusters with such settings already saved still start.
+    `parse` omits these checks, so that a cluster whose saved settings would fail them can still
+    start.
     """
     config_files.check(value, {"*": _FIELDS}, closed=True)
     for name, given in value.items():

@@ -32,7 +32,10 @@ _CHUNK_BYTES = 1 << 20
 
 @dataclass(frozen=True)
 class StoredImage:
-    """A completely stored image. `digests` holds the NAME@DIGEST references it was pulled by."""
+    """An image whose blobs are all in the store.
+
+    `digests` holds the NAME@DIGEST references by which it was pulled.
+    """
 
     manifest: Descriptor
     image_id: str
@@ -162,9 +165,10 @@ class ImageStore:
     def name(
         self, manifest: Descriptor, names: Iterable[Reference], *, loaded: bool = False
     ) -> StoredImage:
-        """Give names to a manifest whose blobs are all stored. Raises BadImage.
+        """Assign names to a manifest whose blobs are all stored. Raises BadImage.
 
-        A tag that pointed to another image is moved. A name's digest is the one it was pulled by.
+        A tag that points to another image is moved. The digest in a name is the digest by which the
+        image was pulled.
         """
         stored = _stored(self, manifest, [])
         with self.locked():

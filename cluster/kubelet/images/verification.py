@@ -1,7 +1,8 @@
-"""Decides whether a pod must verify its credentials to use an image that is present. Pure.
+"""Decides whether a pod must verify its credentials to use an image that is present.
 
-As upstream, an image pulled with a Secret may be used by pods with that Secret or the same
-credentials. An image pulled anonymously may be used by all pods.
+As in the upstream kubelet, an image that was pulled with a Secret may be used by pods that have the
+same Secret or the same credentials. An image that was pulled anonymously may be used by all pods.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -55,11 +56,16 @@ class Access:
 
     @property
     def is_known(self) -> bool:
-        """Whether any pod has access."""
+        """Whether the image is public or at least one Secret or service account has access to
+        it.
+        """
         return self.is_public or bool(self.secrets or self.accounts)
 
     def matching(self, given: Collection[Source]) -> Source:
-        """Return the pod's first source that has access, allowing for a rotated Secret."""
+        """Return the first of a pod's credential sources that has access to the image.
+
+        A Secret also matches if its contents have been rotated since the pull.
+        """
         hashes = {secret.credentials_hash for secret in self.secrets}
         places = {secret.place for secret in self.secrets}
         for each in given:
@@ -98,7 +104,10 @@ class Verification:
             _check(pattern)
 
     def is_wanted(self, image: str, was_pulled: bool) -> bool:
-        """Whether an image needs verification. It is preloaded unless a kubelet `was_pulled` it."""
+        """Whether a pod must verify its credentials to use this image.
+
+        An image that no kubelet has pulled (`was_pulled` is false) counts as preloaded.
+        """
         if self.policy == _ALLOWLIST:
             return not any(_matches(pattern, image) for pattern in self.allowlist)
         return self.policy == "AlwaysVerify" or (self.policy == DEFAULT and was_pulled)
@@ -113,7 +122,7 @@ def _check(pattern: str) -> None:
 
 
 def _matches(pattern: str, image: str) -> bool:
-    """Match a pattern against the name as the pod writes it and against its full form."""
+    """Whether a pattern matches the image name, either as written or fully qualified."""
     names = {_bare(image), parse(image).name}
     if pattern.endswith("/*"):
         return any(name.startswith(pattern[:-1]) for name in names)

@@ -19,9 +19,10 @@ _LOOPBACK = ("127.0.0.1", "::1")
 async def connect(
     path: str, address: str, port: int, factory: ProtocolFactory
 ) -> tuple[asyncio.Transport, Any]:
-    """Connect to a port on loopback or the pod's `address` in the namespace `path`.
+    """Connect to a port inside the network namespace at `path`. Raises OSError.
 
-    A socket stays in the namespace in which it was created. Raises OSError.
+    The connection goes to loopback or to the pod's `address`. The socket stays in the namespace in
+    which it was created, so it can then be used from the kubelet's event loop.
     """
     connected = await namespaces.apart(partial(_connect, path, address, port))
     return await asyncio.get_running_loop().create_connection(factory, sock=connected)

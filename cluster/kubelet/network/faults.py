@@ -1,7 +1,8 @@
-"""Network faults of a node's pods: links that are cut, slow, lossy or otherwise impaired.
+"""Injects network faults into a node's pods, such as partitions, latency and packet loss.
 
-The kernel holds the packets for a verdict of this process (NFQUEUE), and accepts them if the
-process has died. Packets have the pods' own addresses here, also on their way through a Service.
+The kernel queues the affected packets (NFQUEUE) until this process issues a verdict, and accepts
+them if the process has died. Queued packets have the pods' own addresses, even if they were sent
+through a Service.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _NO_LINKS = (host_routes.REJECTED, "lo")
 
 
 class PodLinkFaults:
-    """The network faults of the node with this data directory."""
+    """Injects network faults into the pods of one node, identified by its data directory."""
 
     def __init__(self, data_dir: str, randomness: Randomness) -> None:
         self._data_dir, self._randomness = data_dir, randomness
@@ -107,9 +108,9 @@ class PodLinkFaults:
 
 
 def _links(node: NodeNetwork, pods: Iterable[str]) -> dict[bytes, int]:
-    """Map each pod's packed address to the index of its link. Raises ValueError.
+    """Map each pod's packed IP address to the index of its network interface.
 
-    A pod that was deleted since it was selected is left out.
+    Pods that were deleted since they were selected are omitted. Raises ValueError.
     """
     ranges = [ip_network(each) for each in ip_families.each(node.pod_cidr)]
     routes: list[host_routes.HostRoute[Any]] = [*host_routes.table()]
@@ -138,10 +139,10 @@ def _target(node: NodeNetwork) -> str:
 
 
 def _divert(node: NodeNetwork, rules: Sequence[PacketRule]) -> None:
-    """Send the packets of the rules' pods to the node's queue. Raises OSError.
+    """Install iptables rules that send the target pods' packets to the NFQUEUE. Raises OSError.
 
-    A verdict ends a packet's way through one hook. Sent and received packets use different hooks,
-    because both ends of a connection may be targets.
+    A verdict ends a packet's traversal of one netfilter hook. Outgoing and incoming packets are
+    therefore queued at different hooks, because both ends of a connection may be targets.
     """
     addresses = sorted({str(ip_address(pod)) for rule in rules for pod in rule.links})
     own, queue = iptables.prefix(node.faults), _target(node)
@@ -161,7 +162,7 @@ def _divert(node: NodeNetwork, rules: Sequence[PacketRule]) -> None:
 
 
 def _duplication(node: NodeNetwork, family: Family) -> str:
-    """Return the nftables table that copies marked packets, after all address translation."""
+    """Return the nftables rules that duplicate marked packets after all address translation."""
     rule = (
         f"meta mark & {MARK_MASK:#x} == {TO_DUPLICATE:#x} "
         f"meta mark set meta mark ^ {TO_DUPLICATE ^ DUPLICATED:#x} dup to {family.ip} daddr"

@@ -20,7 +20,7 @@ _POLL_S = 0.2
 
 
 class PodHttpFaults:
-    """The HTTP faults of the node with this data directory."""
+    """Injects HTTP faults into the pods of one node, identified by its data directory."""
 
     def __init__(self, data_dir: str, randomness: Randomness) -> None:
         self._data_dir, self._randomness = data_dir, randomness
@@ -78,7 +78,10 @@ class PodHttpFaults:
         return partial(self._end, interceptor, rule, deleted)
 
     async def _end_with_pod(self, interceptor: Interceptor, rule: HttpRule) -> None:
-        """End the fault when the pod is deleted: the proxy's sockets keep its network alive."""
+        """Remove the fault when its pod is deleted.
+
+        Otherwise, the proxy's sockets would keep the pod's network namespace alive.
+        """
         while namespaces.is_held(interceptor.path):  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
         await self._remove(interceptor, rule)

@@ -1,7 +1,8 @@
-"""Redirects one TCP port of a pod, in both directions, to a proxy in the kubelet.
+"""Redirects a pod's inbound and outbound traffic on one TCP port to a proxy in the kubelet.
 
 The rules and sockets are in the pod's network namespace. The node sees the same packets as before,
-so Services and NetworkPolicies work as usual, and a later pod with this address is not affected.
+so Services and NetworkPolicies work as usual, and a later pod with the same address is not
+affected.
 """
 
 from __future__ import annotations
@@ -40,7 +41,11 @@ _RETRY_S = 0.1
 
 
 def table_content(port: int, proxy_port: int) -> str:
-    """The chain `keep` keeps address translation on while the proxy drains its connections."""
+    """Return the nftables chains that redirect `port` to the proxy.
+
+    The chain `keep` keeps NAT active after the redirects are removed, while the proxy drains its
+    connections.
+    """
     redirect = f"tcp dport {port} meta mark != {_OWN_MARK:#x} redirect to :{proxy_port}"
     nat = "type nat hook {} priority -150;"
     return (
@@ -51,7 +56,10 @@ def table_content(port: int, proxy_port: int) -> str:
 
 
 class Interceptor:
-    """Intercepts `port` in the network namespace at `path`. The owner changes `rules`."""
+    """Intercepts HTTP traffic on `port` in the network namespace at `path`.
+
+    The caller adds and removes faults by modifying `rules`.
+    """
 
     def __init__(
         self, path: str, addresses: Sequence[str], port: int, randomness: Randomness
@@ -63,7 +71,7 @@ class Interceptor:
         self._relays: dict[asyncio.Task[None], Relay | None] = {}
 
     async def start(self) -> None:
-        """Raises OSError, and then leaves nothing behind."""
+        """Start redirecting traffic. On failure, undo any changes and raise OSError."""
         await namespaces.apart(self._set_up)
         self._tasks.keep("HTTP fault listener", self._accept, self.path)
 

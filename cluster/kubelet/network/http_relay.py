@@ -1,4 +1,4 @@
-"""Relays one intercepted connection and applies HTTP faults to its messages. h11 parses them."""
+"""Relays one intercepted connection, parsing its HTTP messages with h11 and applying faults."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class Side:
 
 
 class Relay:
-    """`is_idle` is true between two requests."""
+    """Relays HTTP messages between a client and a server. `is_idle` is true between requests."""
 
     def __init__(self, client: Side, server: Side, rules: Rules, randomness: Randomness) -> None:
         self._client, self._server = client, server
@@ -83,7 +83,10 @@ class Relay:
         self.is_idle = False
 
     async def run(self) -> None:
-        """Relay until one side closes. Raises OSError or h11.ProtocolError to ask for a reset."""
+        """Relay messages until one side closes the connection.
+
+        If this raises OSError or h11.ProtocolError, the caller should reset the connection.
+        """
         client, server = self._client, self._server
         await self._wait_for_data()
         if server.http.trailing_data[0] or not _HTTP_1.fullmatch(client.http.trailing_data[0]):
@@ -136,7 +139,11 @@ class Relay:
         await _until_response(sending, self._respond(late, method, request.method))
 
     async def _respond(self, rules: list[HttpRule], asked: str, forwarded: str) -> None:
-        """`asked` is the client's method, and `forwarded` is the method that the server got."""
+        """Relay the server's response to the client, applying the fault rules.
+
+        `asked` is the HTTP method that the client sent, and `forwarded` is the method that the
+        server received.
+        """
         while isinstance(event := await self._server.event(), h11.InformationalResponse):
             if self._client.http.their_http_version != b"1.0":
                 await self._client.send(
@@ -166,7 +173,10 @@ class Relay:
             await _send_body(body, self._server, self._client, response)
 
     async def _apply(self, rules: list[HttpRule], head: Head, body: Body) -> Body:
-        """Apply the effects to the head and return the new body. Raises OSError for an abort."""
+        """Apply the fault rules to a message's head, and return the new body.
+
+        Raises OSError if a rule aborts the request.
+        """
         for rule in rules:
             if (finished := self._rules.get(rule)) is None:
                 continue
@@ -181,7 +191,10 @@ class Relay:
         return body
 
     async def _hold(self, delay_s: float, finished: asyncio.Event) -> None:
-        """Wait out a delay. A client that gives up must not keep one of the proxy's connections."""
+        """Delay a message until the time is up, the fault is removed or the client disconnects.
+
+        A client that has given up must not keep occupying one of the proxy's connections.
+        """
         reader = self._client.reader
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(delay_s), alongside(finished.wait()) as waiting:
@@ -191,7 +204,10 @@ class Relay:
 
 
 async def _until_response(*directions: Coroutine[Any, Any, None]) -> None:
-    """Send a request's body and relay the response, which may be complete first."""
+    """Send a request's body and relay the response concurrently.
+
+    The server may finish its response before the whole body has been sent.
+    """
     async with alongside(*directions) as (sending, responding):
         await asyncio.wait((sending, responding), return_when=asyncio.FIRST_COMPLETED)
         error = sending.exception() if sending.done() else None
@@ -236,7 +252,7 @@ async def _chunks(first: bytes = b"", rest: Body | None = None) -> Body:
 
 
 async def _instead_of(original: Body, data: bytes = b"") -> Body:
-    """Yield `data`, and read the original body to its end so that the next message can follow."""
+    """Yield `data` as the new body, and then drain the original body from the connection."""
     yield data
     async for _ in original:
         pass

@@ -1,4 +1,4 @@
-"""Matches and changes HTTP messages for the fault `pod-http`. Pure."""
+"""Matches and changes HTTP messages for the fault `pod-http`. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ _ORIGIN = re.compile(r"^https?://[^/?]*")
 
 @dataclass
 class Head:
-    """A request has a method and a target, and a response has a code."""
+    """The start line and headers of an HTTP message.
+
+    Requests set `method` and `target`, and responses set `code`.
+    """
 
     headers: Headers
     method: str = ""
@@ -88,7 +91,7 @@ class PodHttpSettings:
 
 
 class HttpRule:
-    """One injection. Raises ValueError for settings that cannot work."""
+    """The rule of one injected HTTP fault. Invalid settings raise ValueError."""
 
     def __init__(self, settings: Mapping[str, object], observed: Evidence) -> None:
         self.settings, self._observed = read(PodHttpSettings, settings), observed
@@ -122,7 +125,9 @@ class HttpRule:
         return has_code and _has_headers(response, self.settings.response_headers)
 
     def change_head(self, head: Head) -> bool:
-        """Apply `replace` and then `patch`. Return whether the head has changed."""
+        """Apply the `replace` and then the `patch` settings, and return whether the head
+        changed.
+        """
         before = head.method, head.target, head.code, [*head.headers]
         replace, patch = self.replace, self.patch
         head.method, head.code = replace.method or head.method, replace.code or head.code
@@ -144,7 +149,10 @@ class HttpRule:
         return f"{path}?{'&'.join(parameters)}" if parameters else path
 
     def patched(self, body: bytes) -> bytes:
-        """Apply the merge patch. A body that is not JSON stays as it is."""
+        """Apply the rule's JSON merge patch to a body.
+
+        A body that is not JSON is left unchanged.
+        """
         try:
             document = json.loads(body)
             merged = merge_patch.apply(document, self._merge_patch)
@@ -194,7 +202,7 @@ def _validate(settings: PodHttpSettings, replace: Replace, patch: Patch) -> None
 
 
 def _validate_text(settings: PodHttpSettings, replace: Replace, patch: Patch) -> None:
-    """Reject text that would change the structure of a message."""
+    """Reject settings whose text would corrupt the structure of an HTTP message."""
     if any(len(pair) != 2 for pair in (*patch.queries, *patch.headers)):
         raise ValueError("each item of patch.queries and patch.headers must be [name, value]")
     for method in filter(None, (settings.method, replace.method)):

@@ -28,13 +28,13 @@ async def apart(work: Callable[[], Result]) -> Result:
 
 
 def hold(path: str, namespace: str = OWN) -> None:
-    """Keep a namespace alive as the file `path`, until `release`."""
+    """Keep a namespace alive by bind-mounting it at `path`, until `release` is called."""
     os.close(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600))
     linux.mount(namespace, path, flags=linux.MS_BIND)
 
 
 def is_held(path: str) -> bool:
-    """Whether the path holds a namespace. After a reboot it is just an empty file."""
+    """Whether a namespace is mounted at `path`. After a reboot, the path is an empty file."""
     try:
         return os.stat(path).st_dev != os.stat(os.path.dirname(path)).st_dev
     except FileNotFoundError:

@@ -51,18 +51,18 @@ _ZONE = "--zone=trusted"
 
 @dataclass(frozen=True)
 class NodeNetwork:
-    """A node's network settings. CIDRs are for one IP family or both ("A,B").
+    """A node's network settings. Each CIDR field holds one CIDR, or two ("A,B") for dual-stack.
 
-    `cluster_cidr` covers all pods and Services. `overlay` is the overlay's number, or 0 on a single
-    host. `load_balancers` are further CIDRs that the host serves. `api_servers` is the CIDR at
-    which the host serves API servers that listen on loopback, or "".
+    `cluster_cidr` covers all pods and Services. `overlay` is the VXLAN ID, or 0 on a single host.
+    `load_balancers` lists additional CIDRs that the host serves. `api_servers` is the CIDR at which
+    pods reach API servers that listen on the host's loopback interface, or "".
 
-    `name_server` is the DNS server's IPv6 address, or "". The host's nodes hold it together,
-    because a local route is not enough to listen on it.
+    `name_server` is the DNS server's IPv6 address, or "". All nodes on the host share this address.
+    It must be assigned to an interface, because a local route is not enough to listen on it.
 
-    These are removed with the node: the kernel rules named in `tables`, and the IPVS virtual
-    servers for the pod CIDR `balanced`. `cleanup` is the proxy mode's MODULE:FUNCTION, which is
-    called with each name in `tables`.
+    When the node is removed, so are the kernel rules named in `tables` and the IPVS virtual servers
+    for the pod CIDR `balanced`. `cleanup` names the proxy mode's cleanup function as
+    MODULE:FUNCTION, and is called with each name in `tables`.
     """
 
     pod_cidr: str
@@ -99,7 +99,7 @@ class NodeNetwork:
 
     @property
     def faults(self) -> str:
-        """The owner of the iptables chains, and the name of the nftables table, of link faults."""
+        """The name that identifies the iptables chains and nftables table of network faults."""
         return f"{self.table}-faults"
 
 
@@ -113,7 +113,10 @@ def mtu() -> int:
 
 
 def set_up(data_dir: str, wanted: NodeNetwork) -> None:
-    """Configure the host, after recording the settings for `clear`. Idempotent; raises OSError."""
+    """Configure the host's network for a node. Raises OSError.
+
+    The settings are saved first, so that `clear` can undo them. This function is idempotent.
+    """
     if previous := recorded(data_dir):
         forget_faults(previous)  # A killed kubelet leaves the inactive rules of its faults.
     write_json(os.path.join(data_dir, RECORD), asdict(wanted))
@@ -131,7 +134,10 @@ def set_up(data_dir: str, wanted: NodeNetwork) -> None:
 
 
 def _forward_ipv6() -> None:
-    """Enable IPv6 forwarding, and keep accepting router advertisements, which it would stop."""
+    """Enable IPv6 forwarding, but keep accepting router advertisements.
+
+    By default, the kernel ignores router advertisements once forwarding is on.
+    """
     if _read(_FORWARDING_IPV6) == "1":
         return
     ways_out = {route.link for route in host_routes.table_ipv6() if route.is_advertised}
@@ -210,7 +216,10 @@ def _clean_up(function: str, tables: Sequence[str]) -> None:
 
 
 def _has_other_nodes(gone: NodeNetwork) -> bool:
-    """Whether the host has another node of this cluster, judging by its unreachable route."""
+    """Whether the host runs another node of this cluster.
+
+    Such a node is detected by the "unreachable" route for its pod CIDR.
+    """
     inside = ip_families.among(gone.cluster_cidr, IPV4)
     refused = [route.to for route in host_routes.table() if route.link == REJECTED]
     return any(to.overlaps(ipaddress.IPv4Network(own)) for to in refused for own in inside)
@@ -244,7 +253,7 @@ def _way_out(pods: str, wanted: NodeNetwork) -> str:
 
 
 def open_firewall(pod_cidr: str) -> None:
-    """Allow the traffic of one pod CIDR. Idempotent."""
+    """Add firewall rules that allow the traffic of one pod CIDR, unless they already exist."""
     iptables = families.of(pod_cidr).iptables
     for rule in _firewall_rules(pod_cidr):
         if run(iptables, "-w", "-C", *rule) and (error := run(iptables, "-w", "-I", *rule)):
@@ -269,5 +278,5 @@ def _firewall_rules(pod_cidr: str) -> list[list[str]]:
 
 
 def _has_firewalld() -> bool:
-    """Whether firewalld runs. Its chains come after iptables and would drop the traffic."""
+    """Whether firewalld is running. It can drop traffic that the iptables rules have accepted."""
     return shutil.which("firewall-cmd") is not None and not run("firewall-cmd", "-q", "--state")

@@ -1,7 +1,7 @@
 """The VXLAN overlay that connects pods on different hosts.
 
-A host has one VXLAN link per cluster. Its peers are derived from the Node objects: each node's pod
-CIDR and host address, from which the peer's MAC address follows.
+A host has one VXLAN link per cluster. Its peers are derived from the pod CIDR and host address in
+each Node object. A peer's MAC address is computed from its host address.
 """
 
 from __future__ import annotations
@@ -122,10 +122,10 @@ class Overlay:
 def lead(
     link: str, gateways: Sequence[str], known: Mapping[str, str], wanted: Mapping[str, str]
 ) -> None:
-    """Replace the `known` peers with the `wanted` ones. Raises OSError.
+    """Update the overlay's routes and peers from `known` to `wanted`. Raises OSError.
 
-    `gateways` are the node's own addresses. The first address of a pod CIDR represents its host on
-    the overlay.
+    `gateways` are the node's own addresses. On the overlay, a host is reached through the first
+    address of its pod CIDR.
     """
     with Netlink() as own:
         index = own.index(link)

@@ -1,4 +1,7 @@
-"""Decides whether a packet of a pod is dropped, delayed, corrupted or duplicated. Pure."""
+"""Decides whether a packet of a pod is dropped, delayed, corrupted or duplicated.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ Lane = tuple[bytes, bool]
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class PodLinksSettings(Impairment):
-    """The settings of the fault `pod-links`. Shares are between 0 and 1. Raises ValueError."""
+    """The settings of the `pod-links` fault.
+
+    Probabilities are between 0 and 1. Invalid settings raise ValueError.
+    """
 
     pods: Sequence[str]
     peers: Sequence[str] = ()
@@ -75,10 +81,10 @@ class Verdict:
 
 
 class PacketRule:
-    """The state of one injection. Raises ValueError for an invalid peer.
+    """The state of one injected network fault. An invalid peer raises ValueError.
 
-    `links` maps the packed address of each target to the index of its link. A later pod with the
-    same address has another link, and so is not affected.
+    `links` maps the packed IP address of each target pod to the index of its network interface. A
+    later pod with the same address has a different interface, and so is not affected.
     """
 
     def __init__(
@@ -96,13 +102,15 @@ class PacketRule:
         self._ports = frozenset(settings.ports)
 
     def target_lane(self, packet: Packet) -> Lane | None:
-        """Return the packet's lane if the packet is from or to a target."""
+        """Return the target pod's address and the direction, or None if the packet has no
+        target.
+        """
         inward = packet.hook == POSTROUTING
         pod = packet.header.destination if inward else packet.header.source
         return (pod, inward) if self.links.get(pod) == packet.link else None
 
     def lane(self, packet: Packet) -> Lane | None:
-        """Return the packet's lane if the packet matches all filters."""
+        """Return the target pod's address and the direction if the packet matches all filters."""
         if (lane := self.target_lane(packet)) is None:
             return None
         settings, header, inward = self.settings, packet.header, lane[1]
@@ -121,7 +129,11 @@ class PacketRule:
         )
 
     def _draw(self, lane: Lane, effect: str, randomness: random.Random) -> float:
-        """Return a uniform number. Repeating the previous one keeps the share of each effect."""
+        """Return a uniform random number for one effect on a packet.
+
+        With the configured correlation, the previous number is reused, which does not change the
+        effect's overall probability.
+        """
         correlation = self.settings.correlation.get(effect, 0.0)
         if (lane, effect) not in self._draws or randomness.random() >= correlation:
             self._draws[lane, effect] = randomness.random()
@@ -173,9 +185,9 @@ class PacketRule:
 def decide(
     rules: Iterable[PacketRule], packet: Packet, now_s: float, randomness: random.Random
 ) -> Verdict | None:
-    """Return None if the packet is dropped. The delays of several rules add up."""
+    """Return the verdict for a packet, or None to drop it. Delays from several rules add up."""
     matching = {rule: lane for rule in rules if (lane := rule.lane(packet))}
-    # Every rule is asked, so that each of two overlapping cuts has evidence.
+    # Every rule is evaluated, so that overlapping partitions each record the dropped packet.
     if sum(rule.drops(lane, now_s, randomness) for rule, lane in matching.items()):
         return None
     verdict = Verdict(now_s, tuple(matching))

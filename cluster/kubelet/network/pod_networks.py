@@ -26,9 +26,10 @@ _FILE = "network"
 
 
 class PodNetworks:
-    """The pod networks of one node. `DATA/pods/UID/network` holds a pod's namespace.
+    """Manages the network namespaces of one node's pods.
 
-    `gateways` are the node's addresses, one per IP family.
+    Each namespace is mounted at `DATA/pods/UID/network`. `gateways` are the node's addresses, one
+    per IP family.
     """
 
     def __init__(self, data_dir: str, gateways: Sequence[str], mtu: int) -> None:
@@ -46,7 +47,11 @@ class PodNetworks:
             await namespaces.apart(partial(self._make, uid, addresses, sysctls))
 
     def _make(self, uid: str, addresses: Sequence[str], sysctls: Mapping[str, str]) -> None:
-        """Build a namespace and persist it last, so that an incomplete one dies with the thread."""
+        """Create and configure a pod's network namespace.
+
+        It is bind-mounted only in the last step, so an incomplete namespace is destroyed when the
+        thread exits.
+        """
         path = os.path.join(self._folder, uid, _FILE)
         os.makedirs(os.path.dirname(path), exist_ok=True)
         name = link_name(path)
@@ -94,12 +99,12 @@ def gateways(pod_cidr: str) -> list[str]:
 
 
 def gateway(pod_cidr: str) -> str:
-    """Return the first gateway address, which a node without another address uses."""
+    """Return the first gateway address. A node that has no other address uses it as its own."""
     return gateways(pod_cidr)[0]
 
 
 def link_name(path: str) -> str:
-    """Return a unique name for the outer link, within the limit of 15 characters."""
+    """Return a unique name for a pod's host-side veth interface, within 15 characters."""
     return PREFIX + hashlib.sha256(os.path.abspath(path).encode()).hexdigest()[:12]
 
 
@@ -112,7 +117,11 @@ def _wire_node(node: Netlink, name: str, ways: Sequence[tuple[str, str]]) -> Non
 
 
 def _wire_pod(pod: Netlink, ways: Sequence[tuple[str, str]]) -> None:
-    """Configure the pod's side. All pods share a gateway address, as ARP works on every link."""
+    """Configure the addresses and routes inside a pod's namespace.
+
+    All pods can use the same gateway address, because the host responds to ARP for it on every
+    interface.
+    """
     index = pod.index(LINK)
     pod.set_up(LOOPBACK)
     for address, _ in ways:

@@ -1,4 +1,6 @@
-"""Reads a node's packet queue and gives each packet its verdict at the right time."""
+"""Reads packets from a node's NFQUEUE, and drops, delays or accepts them according to the
+faults.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,10 @@ _DNS_PORT = 53
 
 
 class Shaper:
-    """`rules` is shared with the owner, which changes it. Raises OSError."""
+    """Applies network fault rules to queued packets.
+
+    The caller adds and removes faults by modifying `rules`. The constructor raises OSError.
+    """
 
     def __init__(
         self, node: NodeNetwork, rules: Sequence[PacketRule], randomness: Randomness
@@ -52,9 +57,10 @@ class Shaper:
         self._release_due()
 
     def _is_for_service(self, packet: Packet) -> bool:
-        """Whether IPVS or the userspace proxy has yet to choose the pod that gets this packet.
+        """Whether a packet is addressed to a Service whose backend pod is not chosen yet.
 
-        Cluster DNS and the API server, which has the first address, are not pods.
+        This happens with IPVS and the userspace proxy. Traffic to cluster DNS and to the API server
+        (the first Service address) is excluded, because they are not pods.
         """
         address = ip_address(packet.header.destination)
         is_service = any(address in each and address != each[1] for each in self._services)

@@ -1,1 +1,1 @@
-"""The pod lifecycle: admission, the decisions for each pod, their execution, and pod status."""
+"""The pod lifecycle: admission, starting and stopping containers, and status reporting."""

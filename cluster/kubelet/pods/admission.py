@@ -1,4 +1,7 @@
-"""Kubelet admission checks for resources, taints, ports and affinity. Pure."""
+"""Kubelet admission checks for resources, taints, ports and affinity.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ NODE_AFFINITY = "NodeAffinity"
 
 
 def requests(pod: Object) -> dict[str, int]:
-    """Return a pod's effective requests, with cpu in millicores and the rest in whole units."""
+    """Return a pod's effective requests: CPU in millicores, other resources in whole units."""
     spec = pod["spec"]
     running = _sum(_of(pod, container) for container in spec.get("containers") or ())
     largest: dict[str, int] = {}
@@ -79,7 +82,10 @@ def refusal(
 
 
 def _crowded(pod: Object, capacity: Mapping[str, int], used: Mapping[str, int]) -> Refusal | None:
-    """Check for free resources. Extended resources that the node lacks may come from DRA."""
+    """Return a rejection if the node lacks the free resources for a pod.
+
+    Extended resources that the node does not advertise are skipped, because DRA may provide them.
+    """
     wanted = requests(pod) | {"pods": 1}
     for name, amount in sorted(wanted.items()):
         if name not in capacity and may_be_devices(name):

@@ -17,7 +17,10 @@ _APP_ARMOR = "/sys/module/apparmor/parameters/enabled"
 
 
 class PodAdmission:
-    """`node_now` returns the last observed Node, and `others` runs additional checks."""
+    """Runs the kubelet's admission checks on pods.
+
+    `node_now` returns the last observed Node, and `others` runs additional checks.
+    """
 
     def __init__(
         self,
@@ -51,7 +54,7 @@ class PodAdmission:
         return True
 
     async def _latest_node(self) -> Object:
-        """Get the Node from the API server, because it may just have been labelled for this pod."""
+        """Fetch the Node from the API server, because the cached labels may be stale."""
         try:
             return await self._node.client.get("nodes", self._node.name)
         except (ApiError, ClientError):
@@ -117,7 +120,10 @@ def unsupported_feature(
     app_armor: bool,
     unsafe_sysctls: Sequence[str] | None = None,
 ) -> Refusal | None:
-    """Return upstream's (reason, message), or None. For `unsafe_sysctls`, see `sysctls`."""
+    """Return a reason and message if the node does not support a feature of the pod, or None.
+
+    `unsafe_sysctls` is the allowlist that is described in `sysctls.forbidden`.
+    """
     spec = pod["spec"]
     shared = spec.get("securityContext") or {}
     if ((spec.get("os") or {}).get("name") or "linux") != "linux":
@@ -134,7 +140,7 @@ def unsupported_feature(
 
 
 def _has_own_profile(spec: Object) -> bool:
-    """Whether the pod uses a Localhost profile. RuntimeDefault works without AppArmor."""
+    """Whether the pod uses a Localhost AppArmor profile, which requires AppArmor on the host."""
     containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     contexts = ((holder.get("securityContext") or {}) for holder in (spec, *containers))
     return any((c.get("appArmorProfile") or {}).get("type") == "Localhost" for c in contexts)

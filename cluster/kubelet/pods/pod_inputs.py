@@ -20,10 +20,10 @@ Objects = dict[tuple[str, str], Object | None]
 
 
 class PodInputs:
-    """The inputs of one pod. `pod` returns its current state.
+    """Fetches the objects and mounts the volumes that one pod needs.
 
-    `warn(reason, text)` reports why a volume is missing, and `end(reason, text, grace_s)` fails the
-    pod if it can never have the volume on this node.
+    `pod` returns the pod's current state. `warn(reason, text)` reports why a volume is missing.
+    `end(reason, text, grace_s)` fails the pod if a volume can never be provided on this node.
     """
 
     def __init__(

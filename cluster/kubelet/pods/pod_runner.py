@@ -66,7 +66,7 @@ class PodRunner:
         on_released: Callable[[str], None],
         mirror: Callable[[], Object | None] | None = None,
     ) -> None:
-        """For a static pod, `mirror` represents it in the API."""
+        """Create the runner. For a static pod, `mirror` is its mirror pod in the API."""
         self.mirror = mirror
         self.pod = pod
         self.uid: str = pod["metadata"]["uid"]
@@ -126,7 +126,7 @@ class PodRunner:
         self.wake()
 
     def volumes_changed(self) -> None:
-        """Refresh volumes after the pod's claims may have become available or been expanded."""
+        """Refresh the pod's volumes, because a claim may have become available or been expanded."""
         if not self._node.volumes.look_again(self.uid) and not self._inputs.volume_tries:
             return
         self._refresh = True
@@ -151,7 +151,10 @@ class PodRunner:
         return self._status.get("phase") in ("Succeeded", "Failed") and not running
 
     def end(self, reason: str, message: str, grace_s: float) -> None:
-        """Stop and fail the pod for a reason of the node. The first reason is kept."""
+        """Stop the pod and mark it as failed, for example on eviction.
+
+        If this is called again, the first reason is kept.
+        """
         if self._ending is None and not self._gone:
             self._ending = ForcedTermination(reason, message, grace_s)
             self._stopping.set()
@@ -159,7 +162,9 @@ class PodRunner:
             self.wake()
 
     def hold(self, names: Sequence[str]) -> Callable[[], None]:
-        """Kill these containers and keep them stopped until the result is called."""
+        """Kill the named containers, and keep them stopped until the returned function is
+        called.
+        """
 
         def release() -> None:
             self._holds.remove(names)
@@ -224,7 +229,7 @@ class PodRunner:
         return exponential_s(self._failed_syncs, _RETRY_S, _RETRY_MAX_S)
 
     async def _end_anyway(self) -> None:
-        """Stop the pod directly, because a bug prevents the normal termination path."""
+        """Force the pod's containers to stop when a bug prevents normal termination."""
         grace_s = 0.0 if self._gone else pod_worker.grace_period_s(self.pod)
         running = [c for c in self._node.runtime.containers(self.uid) if c.running]
         await asyncio.gather(*(self._node.runtime.end(c.container_id, grace_s) for c in running))
@@ -253,7 +258,7 @@ class PodRunner:
         return delay_s
 
     async def _sync(self) -> float | None:
-        """Run one pass, and return the maximum delay before the next one."""
+        """Sync the pod once, and return the maximum delay before the next sync."""
         await self._adopt_running()
         await self._resize()
         self._kill_held()
@@ -305,7 +310,10 @@ class PodRunner:
         return self._given()[1]
 
     def _given(self) -> tuple[Object, dict[str, int]]:
-        """Cache the allocated pod and its resource requests, which each pod admission reads."""
+        """Return the pod with its allocated resources, and its total requests.
+
+        The result is cached because every pod admission reads it.
+        """
         pod, allocated = source = self.pod, self._resizer.allocated
         old = self._source
         if old is None or old[0] is not pod or old[1] is not allocated:
@@ -501,7 +509,7 @@ class PodRunner:
             self._event("Normal", "Killing", action.message, action.name)
 
     async def drop_old_attempts(self, keep: int) -> None:
-        """Remove old attempts of all containers to free disk space."""
+        """Remove old, exited instances of the pod's containers to free disk space."""
         for container in pod_worker.all_containers(self.pod):
             await self._drop_old_attempts(container["name"], keep)
 
@@ -517,7 +525,8 @@ class PodRunner:
     async def _finish(self, pod: Object) -> None:
         """Clean up a stopped pod, and then remove it from the API if it is being deleted.
 
-        As upstream, this order guarantees that nothing is left once the pod object is gone.
+        As in the upstream kubelet, this order guarantees that nothing is left on the node once the
+        Pod object is gone.
         """
         metadata = pod["metadata"]
         if metadata.get("deletionTimestamp") is None:
@@ -535,7 +544,7 @@ class PodRunner:
         self._on_released(self.uid)
 
     async def _settle(self) -> None:
-        """Clean up a finished pod that is not deleted, keeping only its logs and records."""
+        """Clean up a finished pod that has not been deleted, keeping only its logs and records."""
         if not self._settled:
             await self._node.runtime.stop_pod(self.uid)
             await self._node.volumes.tear_down(self.uid)

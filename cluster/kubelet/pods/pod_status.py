@@ -1,4 +1,4 @@
-"""Builds a pod's status: phase, conditions and container statuses. Pure."""
+"""Builds a pod's status: phase, conditions and container statuses. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def build(
 
 
 def addresses(whose: str, ips: Sequence[str]) -> Object:
-    """Build the IP fields of the `pod` or its `host`, with the primary address first."""
+    """Build the `podIP(s)` or `hostIP(s)` status fields. `whose` is "pod" or "host"."""
     return {f"{whose}IP": ips[0], f"{whose}IPs": [{"ip": ip} for ip in ips]} if ips else {}
 
 
@@ -172,7 +172,7 @@ def is_ready(container: Object, observed: ObservedPod) -> bool:
 def _waiting(
     container: Object, pod: Object, observed: ObservedPod, decision: Decision
 ) -> Mapping[str, str] | None:
-    """Return a container's waiting state, or None if its last attempt's state applies."""
+    """Return a container's waiting state, or None if it is reported as running or terminated."""
     name = container["name"]
     last, failure = observed.latest(name), observed.failures.get(name)
     if last is not None and last.running:

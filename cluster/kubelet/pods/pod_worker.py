@@ -1,7 +1,7 @@
 """Decides the next step for one pod, as a pure function of the pod, its containers and time.
 
 `decide` is level-triggered, so it can be called at any time, including after a kubelet restart. It
-returns the containers to start or stop, and when to check again if nothing happens before.
+returns the containers to start or stop, and the latest time at which it must be called again.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ class StartFailure:
 
 @dataclass(frozen=True)
 class ForcedTermination:
-    """The node is stopping the pod (eviction, shutdown). It then fails with this reason."""
+    """A termination that the node initiated, such as an eviction.
+
+    The pod fails with this reason.
+    """
 
     reason: str
     message: str
@@ -54,9 +57,9 @@ class ForcedTermination:
 class ObservedPod:
     """The observed state of a pod.
 
-    `containers` holds all known attempts, oldest first. `health` is keyed by container ID, and the
-    other mappings by container name. A running container without `health` is still being started.
-    `runtime` is the name of the runtime.
+    `containers` holds all known container instances, oldest first. `health` is keyed by container
+    ID, and the other mappings are keyed by container name. A running container that is missing from
+    `health` is still being started. `runtime` is the name of the container runtime.
     """
 
     containers: Sequence[Container] = ()
@@ -86,7 +89,10 @@ class ObservedPod:
 
 @dataclass(frozen=True)
 class Start:
-    """Start attempt number `attempt` of a container, and record `backoff` for it."""
+    """The action of starting a container.
+
+    `attempt` is its restart count, and `backoff` is the back-off state to record for it.
+    """
 
     name: str
     attempt: int
@@ -157,7 +163,7 @@ def restart_policy(pod: Object) -> str:
 
 
 def should_restart(pod: Object, container: Object, ended: Container) -> bool:
-    """Whether the restart policy requires another attempt after this one.
+    """Whether the restart policy requires an exited container to be restarted.
 
     The container's own rules and policy take precedence over the pod's (KEP-5307).
     """
@@ -194,7 +200,7 @@ def _restarts_all(container: Object, ended: Container) -> bool:
 
 
 def _all_restart_at_s(pod: Object, observed: ObservedPod) -> float:
-    """Return when a container last triggered a restart of all, or -inf if none did."""
+    """Return when a RestartAllContainers rule last triggered, or -inf if none has."""
     ends = [
         ended.finished_at_s
         for container in [*init_containers(pod), *app_containers(pod)]
@@ -205,7 +211,7 @@ def _all_restart_at_s(pod: Object, observed: ObservedPod) -> float:
 
 
 def after_restart_of_all(pod: Object, observed: ObservedPod) -> ObservedPod:
-    """Return the state since the last restart of all containers, if there was one."""
+    """Return the pod's state, limited to containers started since the last RestartAllContainers."""
     since_s = _all_restart_at_s(pod, observed) if may_restart_all(pod) else -math.inf
     if since_s == -math.inf:
         return observed
@@ -221,9 +227,11 @@ def are_all_restarting(pod: Object, observed: ObservedPod) -> bool:
 
 
 def is_initialized(pod: Object, observed: ObservedPod) -> bool:
-    """Whether an app container has started, or the last init container is done.
+    """Whether the pod has finished initialization.
 
-    A sidecar is done once it has started. Earlier init containers were done before the last began.
+    This is true if an app container has started or the last init container has completed. A sidecar
+    counts as completed once it has started. Earlier init containers need no check, because they run
+    in order.
     """
     if any(observed.latest(container["name"]) for container in app_containers(pod)):
         return True
@@ -251,7 +259,7 @@ def init_failed(pod: Object, observed: ObservedPod) -> bool:
 
 
 def is_complete(pod: Object, observed: ObservedPod) -> bool:
-    """Whether all app containers have exited for good, or can never start."""
+    """Whether all app containers have exited and will not be restarted, or can never start."""
     if init_failed(pod, observed):
         return True
     for container in app_containers(pod):
@@ -281,7 +289,7 @@ def is_terminal(pod: Object) -> bool:
 
 
 def grace_period_s(pod: Object) -> float:
-    """Return the deletion's grace period, or else the pod's own."""
+    """Return the grace period of the pod's deletion, or its terminationGracePeriodSeconds."""
     grace = pod["metadata"].get("deletionGracePeriodSeconds")
     if grace is None:
         grace = pod["spec"].get("terminationGracePeriodSeconds")
@@ -376,7 +384,10 @@ class _Sync:
             self._restart(name, last)
 
     def _start_over(self, container: Object, before: Container) -> None:
-        """Restart after a restart of all. Only the container that caused it backs off."""
+        """Start a container again after a RestartAllContainers rule has triggered.
+
+        Back-off applies only to the container that triggered the rule.
+        """
         if _restarts_all(container, before):
             self._restart(before.name, before)
         else:

@@ -13,7 +13,10 @@ from cluster.machinery.status import ApiError
 
 
 class References:
-    """Watches an object from its first use until the node has no pod in its namespace."""
+    """A cache of the ConfigMaps and Secrets that pods refer to.
+
+    Each object is watched from its first use until the node has no more pods in that namespace.
+    """
 
     def __init__(self, client: Client, on_change: Callable[[str], None]) -> None:
         self._client = client
@@ -44,6 +47,6 @@ class References:
         return informer
 
     async def keep_only(self, namespaces: set[str]) -> None:
-        """Stop the watches in all other namespaces."""
+        """Stop watching objects outside the given namespaces."""
         for key in [key for key in self._informers if key[1] not in namespaces]:
             await self._informers.pop(key).stop()

@@ -25,10 +25,10 @@ class AddressesExhausted(Exception):
 
 
 class Sandboxes:
-    """Stores each pod's addresses in `DATA/pods/UID/pod.json`.
+    """Allocates pod IP addresses and saves them in `DATA/pods/UID/pod.json`.
 
-    A pod keeps its addresses for life, and still reports them after it has finished and they may
-    have been reused. With dual-stack, a pod has the same offset in both CIDRs.
+    A pod keeps its addresses for its whole lifetime. A finished pod still reports them, although
+    they may have been reused. With dual-stack, a pod has the same offset in both CIDRs.
     """
 
     def __init__(
@@ -41,7 +41,11 @@ class Sandboxes:
         domain: str,
         resolvers: Sequence[str] = RESOLVERS,
     ) -> None:
-        """`resolvers` are candidates for resolv.conf. Pods get the first that they can use."""
+        """Load the saved pod addresses.
+
+        `resolvers` lists candidate resolv.conf files of the host, and the first one that pods can
+        use is chosen.
+        """
         self._folder = os.path.join(data_dir, "pods")
         self._networks = [ipaddress.ip_network(each) for each in ip_families.each(pod_cidr)]
         self._node_ips = tuple(node_ips)
@@ -68,7 +72,7 @@ class Sandboxes:
         return list(self._by_uid)
 
     def addresses(self, uid: str) -> Sequence[str]:
-        """Return a pod's addresses, or none before its sandbox runs."""
+        """Return a pod's IP addresses, or an empty tuple if its sandbox is not running yet."""
         return () if uid in self._reserved else self._by_uid.get(uid, ())
 
     def address(self, uid: str) -> str:
@@ -76,7 +80,11 @@ class Sandboxes:
         return next(iter(self.addresses(uid)), "")
 
     def set_up(self, pod: Object, given: Sequence[str] = ()) -> Sequence[str]:
-        """Write a pod's files and return its addresses: those `given` by the runtime, or ours."""
+        """Write a pod's hosts and DNS files, and return its IP addresses.
+
+        If the runtime has assigned addresses (`given`), they are used. Otherwise they are allocated
+        here.
+        """
         uid = pod["metadata"]["uid"]
         ips = self._by_uid.get(uid)
         folder = os.path.join(self._folder, uid, "etc")
@@ -111,7 +119,7 @@ class Sandboxes:
         raise AddressesExhausted(f"no free address left in {self._networks[0]}")
 
     def first_user(self, uid: str) -> int:
-        """Return the pod's first host UID. See `user_ranges`. Raises UsersExhausted."""
+        """Return the first host UID of the pod's user namespace. Raises UsersExhausted."""
         number = int(self._networks[0].network_address) >> 8 & 0xFF
         return user_ranges.first_of(os.path.dirname(self._folder), uid, number)
 
@@ -159,14 +167,14 @@ def _host_file(path: str) -> str:
 
 
 def hostname(pod: Object) -> str:
-    """Return the host name without its domain, truncated to 63 characters as upstream."""
+    """Return a pod's host name without the domain, truncated to 63 characters."""
     spec = pod["spec"]
     name = spec.get("hostnameOverride") or spec.get("hostname") or pod["metadata"]["name"]
     return str(name)[:63].rstrip("-.")
 
 
 def kernel_hostname(pod: Object, domain: str) -> str:
-    """Return what `hostname` prints in the pod. Raises ConfigError if it is too long.
+    """Return the host name to set in the pod's UTS namespace. Raises ConfigError if too long.
 
     A pod on the host network always has the node's name.
     """
@@ -180,7 +188,10 @@ def kernel_hostname(pod: Object, domain: str) -> str:
 
 
 def hosts_file(pod: Object, ips: Sequence[str], domain: str, host: str = "") -> str:
-    """Build /etc/hosts from the pod's names, or the `host` file, followed by its aliases."""
+    """Build a pod's /etc/hosts, including its hostAliases.
+
+    A pod on the host network starts from `host`, the contents of the host's file.
+    """
     if pod["spec"].get("hostNetwork"):
         lines = ["# Kubernetes-managed hosts file (host network).", *host.splitlines()]
     else:
@@ -226,7 +237,7 @@ def resolv_conf(pod: Object, dns: str, domain: str, host: str) -> str:
 
 
 def usable_resolver(texts: Sequence[str]) -> str:
-    """Return the first resolv.conf with a non-loopback server, or else the first one."""
+    """Return the first resolv.conf text with a non-loopback server, or else the first text."""
     for text in texts:
         servers, _, _ = _parse_resolv_conf(text)
         if not all(_is_loopback(server) for server in servers):

@@ -1,7 +1,7 @@
-"""Static pods: runs the pods in a directory's files, and creates a mirror pod for each.
+"""Runs the static pods that are defined by manifest files, and creates their mirror pods.
 
-They do not need an API server. Changes to a mirror pod have no effect, and a deleted one is
-recreated.
+Static pods do not need an API server. Changes to a mirror pod have no effect, and a deleted mirror
+pod is recreated.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def mirror(pod: Object, node: Object) -> Object:
 
 
 class StaticPods:
-    """Scans the directory and calls `on_add(pod)` and `on_remove(uid)`."""
+    """Watches the manifest directory, and calls `on_add(pod)` and `on_remove(uid)` on changes."""
 
     def __init__(
         self,
@@ -113,7 +113,7 @@ class StaticPods:
         await self._tasks.stop()
 
     def api_is_known(self) -> None:
-        """Record that all existing mirror pods have been reported."""
+        """Record that the initial list of mirror pods has been received from the API server."""
         self._synced = True
 
     def mirror_of(self, uid: str) -> Object | None:

@@ -1,4 +1,7 @@
-"""Sends pod statuses to the API server: only the latest, and one request per pod at a time."""
+"""Sends pod statuses to the API server.
+
+Only a pod's latest status is sent, and each pod has at most one request in flight.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,11 @@ _CONCURRENT_MAX = 16
 
 
 class StatusManager:
-    """Never replaces a status with an older one, or writes it to another pod of the same name."""
+    """Writes pod statuses to the API server.
+
+    It never replaces a status with an older one, and never writes to a different pod with the same
+    name.
+    """
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client = client
@@ -104,7 +111,7 @@ class StatusManager:
         return True
 
     async def _was_replaced(self, pod: Object) -> bool:
-        """Whether a conflict means that another pod now has the name."""
+        """Whether a write conflict occurred because the pod was deleted or replaced."""
         try:
             return await is_gone(self._client, pod)
         except ClientError:
@@ -112,18 +119,18 @@ class StatusManager:
 
 
 def _as_patch(status: Object) -> Object:
-    """Convert a status to a patch. Its lists are merged, so removals must be explicit."""
+    """Convert a status to a strategic merge patch, with explicit directives for removals."""
     return _with_removals(_with_addresses_replaced(status))
 
 
 def _with_addresses_replaced(status: Object) -> Object:
-    """Replace the address lists, because a new sandbox has new addresses and not more."""
+    """Make the patch replace the IP lists, so that a new sandbox's IPs are not appended."""
     lists = {name: status[name] for name in ("hostIPs", "podIPs") if name in status}
     return status | {name: [{"$patch": "replace"}, *ips] for name, ips in lists.items()}
 
 
 def _with_removals(status: Object) -> Object:
-    """Delete the resize conditions that no longer apply."""
+    """Add directives to the patch that delete the resize conditions that no longer apply."""
     found = status.get("conditions") or []
     held = {condition["type"] for condition in found}
     gone = [{"$patch": "delete", "type": each} for each in CONDITIONS if each not in held]

@@ -1,4 +1,4 @@
-"""Checks which sysctls a pod may set on this node. Pure."""
+"""Checks which sysctls a pod may set on this node. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from cluster.machinery.podsecurity.baseline import SYSCTLS
 
 
 def with_dots(name: str) -> str:
-    """Convert a name to the dotted form: "net/ipv4/conf/eth0.1/x" to "net.ipv4.conf.eth0/1.x".
+    """Convert a sysctl name to its dotted form.
 
-    The first separator determines which form a name has.
+    For example, "net/ipv4/conf/eth0.1/x" becomes "net.ipv4.conf.eth0/1.x". The first separator
+    determines which form a name is in.
     """
     first = next((character for character in name if character in "./"), ".")
     return name.translate(SWAPPED) if first == "/" else name

@@ -18,7 +18,7 @@ DEFAULT_S = 3600
 
 
 def reference(source: Object) -> tuple[str, str]:
-    """Return the reference for a projected serviceAccountToken."""
+    """Return the key that identifies a projected serviceAccountToken by lifetime and audience."""
     seconds = source.get("expirationSeconds") or DEFAULT_S
     return TOKENS, f"{seconds} {source.get('audience') or ''}"
 
@@ -30,7 +30,7 @@ class _CachedToken:
 
 
 class Tokens:
-    """Tokens by pod and reference. A pod's tokens are dropped with the pod."""
+    """A cache of service account tokens. A pod's tokens are removed when the pod is deleted."""
 
     def __init__(self, client: Client, seams: Seams) -> None:
         self._client, self._seams = client, seams
@@ -45,7 +45,7 @@ class Tokens:
         return found.token
 
     def due_s(self, uid: str) -> float | None:
-        """Return the wall time at which a pod's first token must be renewed."""
+        """Return the earliest wall time at which one of a pod's tokens must be renewed."""
         return min((held.renew_s for held in self._held.get(uid, {}).values()), default=None)
 
     def forget(self, uid: str) -> None:

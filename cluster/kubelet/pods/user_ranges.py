@@ -17,7 +17,7 @@ _FILE = "users.json"
 
 
 class UsersExhausted(Exception):
-    """No free range is left."""
+    """No range of host UIDs is free for another user namespace."""
 
 
 def first_of(data_dir: str, pod_uid: str, node: int) -> int:

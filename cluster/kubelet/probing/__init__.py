@@ -1,1 +1,1 @@
-"""Liveness, readiness and startup probes, and the actions that they share with hooks."""
+"""Runs liveness, readiness and startup probes. Lifecycle hooks reuse the probe handlers."""

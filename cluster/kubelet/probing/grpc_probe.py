@@ -9,7 +9,7 @@ _STATUSES = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")
 
 
 class NotServing(Exception):
-    """The service returned another status or did not respond."""
+    """The gRPC health check returned a status other than SERVING, or got no response."""
 
 
 async def check(host: str, port: int, service: str = "", timeout_s: float = 1.0) -> None:
@@ -37,6 +37,6 @@ def request(service: str) -> bytes:
 
 
 def status(answer: bytes) -> str:
-    """Decode a HealthCheckResponse. Its only field is omitted for UNKNOWN."""
+    """Decode the status in a HealthCheckResponse. An empty message means UNKNOWN."""
     number = answer[1] if answer[:1] == b"\x08" and len(answer) > 1 else 0
     return _STATUSES[number] if number < len(_STATUSES) else str(number)

@@ -12,7 +12,7 @@ _HOOK_EXEC_TIMEOUT_S = 3600.0
 
 
 class HandlerFailed(Exception):
-    """The action ran and failed. The message goes into an event."""
+    """A probe or hook ran and failed. The error message is recorded in an event."""
 
 
 class Handlers:

@@ -1,4 +1,4 @@
-"""The HTTP request of probes and hooks, and the TCP connect of probes."""
+"""Makes the HTTP requests and TCP connections for probes and lifecycle hooks."""
 
 from __future__ import annotations
 
@@ -52,6 +52,6 @@ def _local_redirect(url: Url, response: Response) -> Url | None:
 
 
 async def tcp_connect(network: Network, host: str, port: int) -> None:
-    """Raise OSError unless a connection is accepted."""
+    """Open and close a TCP connection. Raises OSError if the connection fails."""
     transport, _ = await network.connect(host, port, asyncio.Protocol)
     transport.abort()

@@ -40,7 +40,7 @@ class ProbeSettings:
 
 @dataclass(frozen=True)
 class Verdict:
-    """A probe's current state, its last result and how many times in a row that occurred."""
+    """A probe's current state, its last result, and the number of consecutive such results."""
 
     passed: bool
     last: bool | None = None
@@ -53,7 +53,10 @@ def initial_verdict(kind: str) -> Verdict:
 
 
 def next_verdict(verdict: Verdict, succeeded: bool, settings: ProbeSettings) -> Verdict:
-    """Record a result. The state changes once the threshold is reached."""
+    """Return a probe's state after a new result.
+
+    The state changes only when the success or failure threshold is reached.
+    """
     run = verdict.run + 1 if verdict.last == succeeded else 1
     threshold = settings.success_threshold if succeeded else settings.failure_threshold
     passed = succeeded if run >= threshold else verdict.passed
@@ -61,9 +64,10 @@ def next_verdict(verdict: Verdict, succeeded: bool, settings: ProbeSettings) -> 
 
 
 class ContainerProber:
-    """Keeps `health` current, and calls `on_change()` after each change.
+    """Runs one container's probes, updates `health`, and calls `on_change()` after each change.
 
-    `tell(reason, message)` records Unhealthy and ProbeWarning events. `results` counts the checks.
+    `tell(reason, message)` records Unhealthy and ProbeWarning events. `results` counts the probe
+    results.
     """
 
     def __init__(

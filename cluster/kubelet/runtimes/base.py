@@ -99,9 +99,9 @@ class AppArmor:
 
 @dataclass(frozen=True)
 class ContainerSpec:
-    """A container to run. `attempt` counts its starts in this pod, from 0.
+    """The specification of a container to run. `attempt` is its restart count, starting at 0.
 
-    If given, `command` replaces the image's entry point and `args` its arguments.
+    If given, `command` replaces the image's entry point, and `args` replaces its arguments.
     """
 
     pod_uid: str
@@ -161,7 +161,7 @@ class User(NamedTuple):
 
 @dataclass(frozen=True)
 class Container:
-    """One attempt of a container, as the runtime reports it. Times are Unix times."""
+    """One instance of a container, as the runtime reports it. Times are Unix times."""
 
     pod_uid: str
     name: str
@@ -217,7 +217,10 @@ class Usage:
 
 
 class Runtime(Protocol):
-    """Runs the containers of one node, and finds them again after the kubelet was killed."""
+    """The interface of a container runtime.
+
+    A runtime runs the containers of one node, and rediscovers them after a kubelet restart.
+    """
 
     @property
     def name(self) -> str: ...
@@ -227,12 +230,18 @@ class Runtime(Protocol):
 
     @property
     def problem(self) -> str:
-        """Why no container can start now, for the node's Ready condition, or ""."""
+        """The reason why the runtime cannot start containers, or "" if it can.
+
+        The reason is shown in the node's Ready condition.
+        """
         ...
 
     @property
     def warning(self) -> str:
-        """A limitation of this runtime on this host, for an event on each pod, or ""."""
+        """A warning about this runtime's limitations on this host, or "".
+
+        The warning is recorded as an event on each pod.
+        """
         ...
 
     @property
@@ -242,12 +251,12 @@ class Runtime(Protocol):
 
     @property
     def hooks(self) -> Collection[str]:
-        """The CDI names of the hooks that the runtime runs."""
+        """The kinds of CDI hooks that the runtime can run."""
         ...
 
     @property
     def strict_groups(self) -> bool:
-        """Whether the runtime can omit the groups that an image gives its user."""
+        """Whether the runtime can ignore the supplementary groups that an image defines."""
         ...
 
     def maps_users(self, handler: str) -> bool:
@@ -269,7 +278,10 @@ class Runtime(Protocol):
         ...
 
     async def start(self, on_change: Callable[[str], None]) -> None:
-        """Detect features and adopt running containers. `on_change(pod_uid)` reports exits."""
+        """Detect the runtime's features and adopt running containers.
+
+        `on_change(pod_uid)` is called whenever a container exits.
+        """
         ...
 
     async def stop(self) -> None:
@@ -277,7 +289,7 @@ class Runtime(Protocol):
         ...
 
     def containers(self, pod_uid: str) -> list[Container]:
-        """Return all known attempts of a pod's containers, oldest first."""
+        """Return all known instances of a pod's containers, oldest first."""
         ...
 
     def annotate(self, container_id: str, message: str) -> None:
@@ -289,14 +301,15 @@ class Runtime(Protocol):
     async def run_pod(self, sandbox: PodSandbox) -> Sequence[str]:
         """Create the pod's sandbox unless it exists. Raises SandboxFailure.
 
-        Returns its addresses, or none if it uses those that the kubelet chose.
+        Return the sandbox's IP addresses. The result is empty if the sandbox uses the addresses
+        that the kubelet chose.
         """
         ...
 
     async def run(self, spec: ContainerSpec) -> Container:
-        """Start a container and return once its program runs. Raises RuntimeFailure.
+        """Start a container, and return once its program is running. Raises RuntimeFailure.
 
-        Use the ID in the result, which may differ from the one in `spec`.
+        Callers must use the container ID in the result, which may differ from the ID in `spec`.
         """
         ...
 
@@ -356,5 +369,9 @@ class Resizable(Protocol):
     """A runtime that can change the limits of a running container."""
 
     async def resize(self, container_id: str, wanted: Resources) -> None:
-        """Change the limits. Raises OSError if the kernel refuses, for example for used memory."""
+        """Change the resource limits of a running container.
+
+        Raises OSError if the kernel refuses, for example because memory usage exceeds the new
+        limit.
+        """
         ...

@@ -1,6 +1,6 @@
-"""Writes a container's bundle: collects the facts that `oci_config` needs from image and host.
+"""Writes a container's OCI bundle, gathering the image and host details for `oci_config`.
 
-Blocking: call it in a thread.
+These functions block, so call them in a thread.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ def write(
     record: Json,
     data_dir: str,
 ) -> None:
-    """Replace the directory with a new bundle. `record` is the runtime's part of `spec.json`.
+    """Write a new OCI bundle to `folder`, replacing its contents. Raises RuntimeFailure.
 
-    Raises RuntimeFailure.
+    `record` holds the fields that the runtime adds to `spec.json`.
     """
     from_image = image_process.of(spec, image)
     program = _program(spec, from_image)
@@ -78,7 +78,10 @@ def write(
 
 
 def _program(spec: ContainerSpec, from_image: Json) -> Program:
-    """Resolve the user. `from_image` is the result of `image_process.of`."""
+    """Build the container's program settings, resolving its user and groups.
+
+    `from_image` is the result of `image_process.of`.
+    """
     uid, gid, groups = spec.uid or 0, spec.gid or 0, list[int]()
     if from_image.get("root"):
         try:
@@ -124,9 +127,10 @@ def _volume(mount: Mount, source: str) -> Volume:
 
 
 def _device_rules(mount: Mount) -> Iterator[Json]:
-    """Allow the devices of drivers, of block volumes and of volumes in the host's /dev.
+    """Return the device cgroup rules that allow access to the devices in a mount.
 
-    Any other node may have been created by a container, and then mounted with `subPath`.
+    Only devices from drivers, block volumes and the host's /dev are allowed. Any other device node
+    may have been created by a container and then mounted with `subPath`.
     """
     is_in_dev = f"{mount.source}/".startswith("/dev/") and not mount.source.startswith("/dev/shm")
     names = [mount.source] if mount.is_device or is_in_dev else []
@@ -144,14 +148,17 @@ def _device_rules(mount: Mount) -> Iterator[Json]:
 
 
 def cgroup_record(tree: Tree, path: str) -> Json:
-    """Describe a container's cgroups for the helpers."""
+    """Return the cgroup paths that the helper processes need for a container."""
     record = {"path": path, "members": tree.members_files(path), "kills": tree.kills_file(path)}
     parents = tree.members_files(os.path.dirname(path)) if tree.version == 1 else []
     return record | {"parents": parents}
 
 
 def cgroups_path(tree: Tree, path: str) -> str:
-    """Name the cgroups for an OCI runtime. With v1 each hierarchy may have a different prefix."""
+    """Return the `cgroupsPath` for an OCI runtime.
+
+    With cgroup v1 the path is relative, because each hierarchy may have a different prefix.
+    """
     if tree.version == 1:
         return os.path.basename(path)
     return tree.folders(path)[0].removeprefix(CGROUPS)

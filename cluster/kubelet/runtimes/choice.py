@@ -34,10 +34,10 @@ def groups(config: Mapping[str, Any], data_dir: str) -> Tree | None:
 
 
 def make(config: Mapping[str, Any], data_dir: str, seams: Seams, groups: Tree | None) -> Runtime:
-    """Create the runtime. Raises ValueError for an unsupported combination.
+    """Create the configured container runtime. Raises ValueError for unsupported settings.
 
-    It reads `runtime` and `pod_network` (see NETWORKS), `runtime_endpoint` for `cri` and `docker`,
-    and `sandbox_image` for `docker`.
+    The settings used are `runtime`, `pod_network` (see `NETWORKS`), `runtime_endpoint` for CRI and
+    Docker, and `sandbox_image` for Docker.
     """
     kind, network = config["runtime"], config["pod_network"]
     if kind not in KINDS:

@@ -1,4 +1,4 @@
-"""exec and attach for the process runtime. Both implement `interactive.Running`."""
+"""Implements exec and attach for the process runtime, as `interactive.Running` objects."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TIMED_OUT_CODE, _CANNOT_START_CODE, _KILLED_CODE = -1, 126, 137
 
 
 class Command:
-    """A command that `helpers.session` runs. Closing `link` makes the session kill it."""
+    """A command that runs in a container through `helpers.session`. Closing `link` kills it."""
 
     def __init__(self, link: socket.socket, wanted: StreamOptions, ends: Sequence[int]) -> None:
         self._link = link
@@ -109,7 +109,7 @@ async def start(
 
 
 async def _send(launcher: Launcher, folder: str, request: object) -> socket.socket:
-    """Pass the request as a file, because a command may be larger than a packet."""
+    """Send an exec request to the launcher in a memfd, because it may not fit in a packet."""
     descriptor = syscalls.memfd_create("exec")
     try:
         os.pwrite(descriptor, json.dumps(request).encode(), 0)
@@ -121,7 +121,7 @@ async def _send(launcher: Launcher, folder: str, request: object) -> socket.sock
 async def run(
     launcher: Launcher, folder: str, words: Sequence[str], timeout_s: float, output_bytes_max: int
 ) -> ExecResult:
-    """Run a command to its end and collect its output. Kill it after the timeout."""
+    """Run a command to completion and collect its output. Kill it if the timeout expires."""
     output, command = bytearray(), None
     try:
         async with asyncio.timeout(timeout_s):
@@ -192,7 +192,7 @@ class Attachment:
                 await queue.put(b"")
 
     def resize(self, columns: int, rows: int) -> None:
-        """Send a terminal size. It is dropped if the socket is full, as a newer one will follow."""
+        """Send the terminal size to the shim. The message is dropped if the socket is full."""
         payload = struct.pack("!HH", columns & 0xFFFF, rows & 0xFFFF)
         with contextlib.suppress(OSError):
             self._connection.send(attachments.message(attachments.RESIZE, payload))

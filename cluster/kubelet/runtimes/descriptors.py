@@ -13,7 +13,7 @@ _DRAIN_S = 0.5
 
 
 class Source:
-    """Reads only on demand, so a slow reader blocks the writer."""
+    """Reads a file descriptor on demand, so that a slow reader blocks the writer."""
 
     def __init__(self, descriptor: int) -> None:
         os.set_blocking(descriptor, False)
@@ -45,7 +45,10 @@ class Source:
             asyncio.get_running_loop().remove_reader(self._descriptor)
 
     def finish_soon(self) -> None:
-        """Stop waiting for output after the writer has exited, even if its children remain."""
+        """Report EOF once the remaining output is drained.
+
+        Call this after the writer has exited, because its children may keep the descriptor open.
+        """
         if not self._ending.done():
             self._ending.set_result(None)
 
@@ -60,7 +63,10 @@ class Sink:
         self._closed = False
 
     async def write(self, data: bytes) -> None:
-        """Write data, waiting for the reader. Raises BrokenPipeError if it is gone."""
+        """Write data, waiting if the buffer is full.
+
+        Raises BrokenPipeError if the reader is gone.
+        """
         view = memoryview(data)
         while view and not self._closed:
             try:

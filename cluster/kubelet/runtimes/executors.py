@@ -29,18 +29,21 @@ _VERSION_TIMEOUT_S = 10.0
 
 @dataclass(frozen=True)
 class Executor:
-    """`command` is an OCI runtime with its global options; empty for the built-in executor."""
+    """A program that runs OCI bundles.
+
+    `command` is an OCI runtime with its global options, or is empty for the built-in executor.
+    """
 
     name: str
     command: tuple[str, ...] = ()
 
     @property
     def shares_host_kernel(self) -> bool:
-        """Whether the container's /sys and cgroups are known to be those of the host's kernel."""
+        """Whether containers are known to run on the host's kernel, with its /sys and cgroups."""
         return not self.command or os.path.basename(self.command[0]) in (*PREFERRED, "youki")
 
     def describe(self) -> str:
-        """Return the name with the version, such as "runc-1.1.5". Blocking."""
+        """Return the executor's name and version, such as "runc-1.1.5". This call blocks."""
         if not self.command:
             return self.name
         try:
@@ -70,9 +73,10 @@ async def choose(
     available: Mapping[str, Executor],
     probe: Callable[[Executor], Awaitable[str]] | None,
 ) -> Executor:
-    """Return the default executor. Raises ValueError if one that was named does not work.
+    """Return the default executor. Raises ValueError if the requested executor does not work.
 
-    `probe` runs a test container and returns the problem, or "". It is None without root.
+    `probe` runs a test container and returns an error message or "". `probe` is None if the node
+    does not run as root.
     """
     if requested == BUILTIN.name:
         return BUILTIN

@@ -46,9 +46,9 @@ def mounts() -> Iterator[tuple[str, str]]:
 
 
 def real() -> list[str]:
-    """Return the mount points of real file systems below `/`, which an overlay would miss.
+    """Return the mount points of real file systems other than `/`.
 
-    tmpfs and kernel file systems are excluded.
+    An overlay of `/` would not include them. tmpfs and kernel file systems are excluded.
     """
     found = {point for point, kind in mounts() if point != "/" and kind not in _PSEUDO}
     return sorted(found)[:_MOUNTS_MAX]

@@ -35,7 +35,10 @@ class HostSystem:
         self._known: tuple[float, dict[str, Any]] = (-KNOWN_S, {})
 
     def record(self) -> dict[str, Any]:
-        """Return the cached selection for the `host_root` helper. Blocking."""
+        """Return the host files to expose and to hide.
+
+        The result is cached, and this call blocks.
+        """
         looked_s, known = self._known
         if time.monotonic() - looked_s >= KNOWN_S:
             known = _look(self._private)
@@ -75,7 +78,7 @@ def _homes() -> set[str]:
 
 
 def _closed(top: str, depth: int) -> Iterator[str]:
-    """Yield the files that only their owner and group may read."""
+    """Yield the files below a directory that are not world-readable."""
     left, folders = _ENTRIES_MAX, [(top, depth)]
     while folders and left > 0:
         folder, depth = folders.pop()
@@ -101,7 +104,10 @@ def _entries(folder: str) -> list[os.DirEntry[str]]:
 
 
 def _python(folders: list[str]) -> list[str]:
-    """Return this interpreter's directories outside the system, but never a whole home."""
+    """Return this Python installation's directories that lie outside the system directories.
+
+    A directory that contains a user's entire home is never included.
+    """
     found = {os.path.realpath(path) for path in (sys.prefix, sys.base_prefix, sys.exec_prefix)}
     found |= {sys.prefix, sys.base_prefix}
     homes = _homes()

@@ -8,7 +8,7 @@ from typing import Protocol
 
 
 class PullFailed(Exception):
-    """An image could not be pulled. The message goes into events and statuses."""
+    """An image could not be pulled. The message is shown in events and container statuses."""
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class Image:
 
     @property
     def user(self) -> str:
-        """The user's name or ID. The default is root."""
+        """The name or ID of the user that the image runs as. The default is root."""
         return self.username or str(self.uid or 0)
 
     @property
@@ -47,7 +47,7 @@ HOST_NAME = "raykube.dev/host-files"
 
 
 class Unreachable(PullFailed):
-    """The registry is unreachable. `instead` is an image that a container may use meanwhile."""
+    """The registry is unreachable. `instead` is a fallback image for the container, if any."""
 
     def __init__(self, message: str, instead: Image | None = None) -> None:
         super().__init__(message)
@@ -65,7 +65,7 @@ class Credentials:
 
 
 class ImageService(Protocol):
-    """A store of images. A reference has a tag, a digest or neither, which means `latest`."""
+    """The interface of a node's image store. A reference with no tag or digest means `latest`."""
 
     async def find(self, reference: str) -> Image | None:
         """Return an image if it is present. Raises PullFailed for an invalid reference."""

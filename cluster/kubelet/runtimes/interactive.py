@@ -49,7 +49,7 @@ class OutputQueue:
 
 class Input(Protocol):
     async def write(self, data: bytes) -> None:
-        """Write input, waiting for the reader. Raises ConnectionError if it is gone."""
+        """Write to stdin, waiting if the buffer is full. Raises ConnectionError if it is closed."""
         ...
 
     def close(self) -> None:
@@ -79,7 +79,7 @@ class Running(Protocol):
         ...
 
     async def close(self) -> None:
-        """Release the streams. A running command is killed with its whole session."""
+        """Close the streams. A command that is still running is killed, along with its session."""
         ...
 
 
@@ -100,5 +100,5 @@ class Interactive(Protocol):
     async def exec(
         self, container_id: str, command: Sequence[str], *, timeout_s: float, output_bytes_max: int
     ) -> ExecResult:
-        """See `base.Runtime`."""
+        """Run a command in a container and collect its output (see `base.Runtime.exec`)."""
         ...

@@ -34,7 +34,10 @@ def has_all_users() -> bool:
 
 
 def network_defaults() -> dict[str, str]:
-    """Let every user of a pod bind low ports and send pings, as Docker and containerd 2 do."""
+    """Return the sysctls that let any user in a pod bind low ports and send pings.
+
+    Docker and containerd 2 set the same defaults.
+    """
     ping = {"net.ipv4.ping_group_range": "0 2147483647"} if has_all_users() else {}
     return {"net.ipv4.ip_unprivileged_port_start": "0", **ping}
 

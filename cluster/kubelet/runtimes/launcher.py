@@ -24,14 +24,17 @@ _FULL_S = 0.01
 
 class Launcher:
     def __init__(self, label: str) -> None:
-        """`label` appears in the command line of all helpers, to identify their node in `ps`."""
+        """Create the connection without starting the launcher.
+
+        `label` appears in the command line of all helper processes, to identify their node in `ps`.
+        """
         self._label = label
         self._starting = asyncio.Lock()
         self._process: asyncio.subprocess.Process | None = None
         self._control: socket.socket | None = None
 
     async def launch(self, folder: str) -> str:
-        """Start the container of a bundle. Return "", or why it could not be started."""
+        """Start the container of a bundle. Return an error message, or "" on success."""
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 with await self.request(folder) as link:

@@ -48,7 +48,10 @@ def _library() -> Any:
 
 
 def number_of(call: str) -> int | None:
-    """Return a call's number: negative if it is for other architectures, or None if unknown."""
+    """Return the number of a system call, or None if the name is unknown.
+
+    The number is negative if the call exists only on other architectures.
+    """
     found: int = _library().seccomp_syscall_resolve_name(call.encode())
     return None if found == _UNKNOWN else found
 

@@ -1,4 +1,4 @@
-"""The base of the runtimes whose containers belong to a daemon: containerd, CRI-O and Docker."""
+"""The base class of runtimes whose containers are managed by containerd, CRI-O or Docker."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from cluster.kubelet.runtimes.images import Image, ImageService, PullFailed
 
 
 class ManagedRuntime:
-    """Base class. `_known` holds the daemon's last reported state of each container."""
+    """The base class of daemon-backed runtimes.
+
+    `_known` holds the state of each container as the daemon last reported it.
+    """
 
     images: ImageService
 
@@ -46,7 +49,7 @@ class ManagedRuntime:
         return new
 
     def _lost(self, container: Container) -> Container:
-        """Mark a running container that the daemon no longer knows as exited."""
+        """Mark a running container as exited after it has disappeared from the daemon."""
         if not container.running:
             return container
         return replace(
@@ -70,9 +73,10 @@ class ManagedRuntime:
 
 
 def unless_sandboxed(pid: int, container_id: str) -> int:
-    """Return the PID that a daemon reports for a container, or 0 if it is that of a sandbox.
+    """Return `pid` if it is the container's own process, or 0 if it belongs to a sandbox.
 
-    gVisor and Kata report the process that runs their kernel. Raises ProcessLookupError.
+    gVisor and Kata report the process that runs their kernel instead of the container's process.
+    Raises ProcessLookupError if the process has exited.
     """
     try:
         cgroups, command = (Path(f"/proc/{pid}/{n}").read_bytes() for n in ("cgroup", "cmdline"))

@@ -1,4 +1,7 @@
-"""Decides what a container is: builds the `config.json` that every executor runs. Pure."""
+"""Builds a container's OCI `config.json`, which is used by all executors.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ _PROPAGATION = {"None": "rprivate", "HostToContainer": "rslave", "Bidirectional"
 
 @dataclass(frozen=True)
 class Program:
-    """The command and the identity, after the pod's settings were merged with the image's."""
+    """A container's command, environment and user, merged from the pod spec and the image."""
 
     args: Sequence[str]
     env: Mapping[str, str]
@@ -48,7 +51,7 @@ class Program:
 
 @dataclass(frozen=True)
 class Volume:
-    """A mount, and what the host says about its source."""
+    """A volume mount, together with the properties of its source on the host."""
 
     mount: Mount
     source: str
@@ -61,7 +64,7 @@ class Volume:
 
 @dataclass(frozen=True, kw_only=True)
 class Limits:
-    """What the kubelet's own process can pass on to a container."""
+    """The capabilities and limits of the kubelet's process, which a container cannot exceed."""
 
     capabilities: Collection[str]
     oom_score_adj_min: int
@@ -70,7 +73,10 @@ class Limits:
 
 @dataclass(frozen=True, kw_only=True)
 class Placement:
-    """The container's place on the node. Namespaces are paths to join; "" is a new one."""
+    """The root file system, namespaces and cgroups in which a container runs.
+
+    Each entry of `namespaces` is the path of a namespace to join, or "" to create a new one.
+    """
 
     isolation: str
     rootfs: str
@@ -86,7 +92,7 @@ class Placement:
 
 
 def process(spec: ContainerSpec, program: Program, limits: Limits) -> Json:
-    """Build `process`."""
+    """Build the `process` section of the OCI configuration."""
     names = sorted(f"CAP_{name}" for name in capabilities_of(spec) if name in limits.capabilities)
     soft, hard = limits.open_files
     found = {
@@ -164,7 +170,10 @@ def _protected_paths(spec: ContainerSpec, placement: Placement) -> Json:
 
 
 def _device_rules(spec: ContainerSpec, volumes: Sequence[Volume]) -> list[Json]:
-    """Deny all devices except those of volumes. Executors add the standard ones."""
+    """Return device cgroup rules that deny all devices except those of the volumes.
+
+    The executor itself adds the standard devices.
+    """
     allowed = [] if spec.privileged else [rule for each in volumes for rule in each.devices]
     return [{"allow": spec.privileged, "access": "rwm"}, *allowed]
 
@@ -184,7 +193,10 @@ def _system_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
 
 
 def _sys_mounts(spec: ContainerSpec, placement: Placement) -> list[Json]:
-    """Mount /sys. Programs read their limits from the container's own cgroups there."""
+    """Return the mounts for /sys, including the container's own cgroups.
+
+    Programs read their resource limits from those cgroups.
+    """
     new_options = _SAFE if spec.privileged else (*_SAFE, "ro")
     bind_options = _SAFE if spec.privileged else (*_SAFE, "ro", "rro")
     own = {} if spec.privileged else placement.cgroup_mounts

@@ -17,9 +17,9 @@ _HOST_SHM = "/dev/shm"
 
 
 async def make(data_dir: str, sandbox: PodSandbox, member_pid: int | None) -> None:
-    """Create what is missing. Raises OSError.
+    """Create the pod's IPC namespace and /dev/shm if they do not exist yet. Raises OSError.
 
-    `member_pid`: a running container of the pod, whose namespace is then the pod's.
+    If `member_pid` names a running container of the pod, that container's IPC namespace is used.
     """
     if not sandbox.host_ipc and not namespace(data_dir, sandbox):
         await namespaces.apart(partial(_make, _folder(data_dir, sandbox.uid), member_pid))

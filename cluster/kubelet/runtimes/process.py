@@ -1,7 +1,8 @@
-"""The process runtime: runs containers as OCI bundles, without a daemon.
+"""The process runtime, which runs containers as OCI bundles without a daemon.
 
-`bundles` describes a container, and an executor runs it: runc, another OCI runtime, or the built-in
-one. `isolation` lists what a container gets on hosts that offer less than root.
+`bundles` writes a container's bundle, and an executor runs it. The executor is runc, another OCI
+runtime, or the built-in one. `isolation` describes the weaker isolation that is used when the
+kubelet does not run as root.
 """
 
 from __future__ import annotations
@@ -69,7 +70,10 @@ _PROBE = "! test -w /probe/shm"
 
 
 class ProcessRuntime:
-    """Implements `base.Runtime`. `isolation` is detected at start: "root" or "plain"."""
+    """The `base.Runtime` implementation that runs OCI bundles without a daemon.
+
+    Its `isolation` level, "root" or "plain", is detected at startup.
+    """
 
     name = "process"
     problem = ""
@@ -88,8 +92,11 @@ class ProcessRuntime:
         oci_runtime: str = BUILTIN.name,
         oci_handlers: Mapping[str, Sequence[str]] | None = None,
     ) -> None:
-        """`networks`: None where pods share the node's. `private`: directories to hide from
-        containers on the host's files. `oci_runtime`, `oci_handlers`: see the kubelet's settings.
+        """Create the runtime.
+
+        `networks` is None if pods share the node's network. `private` lists the directories to hide
+        from containers that run on the host's files. `oci_runtime` and `oci_handlers` are described
+        in `KubeletSettings`.
         """
         self._requested = oci_runtime
         self._installed = executors.installed(oci_handlers or {})
@@ -134,7 +141,11 @@ class ProcessRuntime:
         return self._is_apart and self._installed.get(handler, BUILTIN).shares_host_kernel
 
     def maps_users(self, handler: str) -> bool:
-        """Only the built-in executor maps users. It needs ID-mapped mounts below an overlay."""
+        """Whether pods with this handler can have user namespaces.
+
+        Only the built-in executor supports them, and it requires ID-mapped mounts as overlayfs
+        layers.
+        """
         is_possible = self.isolation == "root" and isolation.kernel_version() >= (5, 19)
         return is_possible and not self._installed.get(handler, BUILTIN).command
 
@@ -189,7 +200,7 @@ class ProcessRuntime:
         return not problem
 
     async def _probe(self, kind: str, executor: Executor) -> str:
-        """Run a real container, rather than guess from versions. Return the problem, or ""."""
+        """Test an executor by running a container, and return an error message or ""."""
         name = f"probe-{uuid.uuid4().hex}"
         folder = os.path.join(self.data_dir, name)
         spec = ContainerSpec(name, name, 0, name, ["true"], {}, os.path.join(folder, "log"))
@@ -334,7 +345,10 @@ class ProcessRuntime:
         return found
 
     def _isolation_for(self, spec: ContainerSpec) -> str:
-        """Choose the isolation. Raises RuntimeFailure for users that this node cannot provide."""
+        """Choose a container's isolation level.
+
+        Raises RuntimeFailure if the container must run as a user that this node cannot provide.
+        """
         if self._own_users and self.isolation == "plain":
             return "user"
         if (spec.uid is not None or spec.gid is not None) and os.geteuid() != 0:
@@ -400,7 +414,10 @@ class ProcessRuntime:
             raise RuntimeFailure("CreateContainerError", f"control group: {error}") from None
 
     def _namespaces(self, spec: ContainerSpec, sandbox: PodSandbox, kind: str) -> dict[str, str]:
-        """Choose the namespaces: a path to join, or "" for a new one. Raises RuntimeFailure."""
+        """Return the namespaces for a container, each as a path to join or "" to create one.
+
+        Raises RuntimeFailure.
+        """
         found = {"network": path} if (path := self.network(spec.pod_uid)) else {}
         if kind == "plain":
             return found
@@ -445,7 +462,7 @@ class ProcessRuntime:
         return error
 
     async def _gone(self, folder: str, timeout_s: float = _KILL_TIMEOUT_S) -> None:
-        """Wait for the shim to write its exit record, which follows its report immediately."""
+        """Wait for the shim of a failed container to write its exit record and terminate."""
         process = records.process_of(folder)
         for _ in range(int(timeout_s / 0.005)):
             if process is None or not process.is_alive():
@@ -470,7 +487,10 @@ class ProcessRuntime:
             self._ended[container_id].set()
 
     def _keep_image(self, container_id: str, path: str) -> None:
-        """Lock a container's image, even after it exits, as it may restart. See `images.roots`."""
+        """Lock a container's image against removal (see `images.roots`).
+
+        The lock is kept after the container exits, because it may restart.
+        """
         if path and container_id not in self._locks:
             with contextlib.suppress(OSError):
                 lock = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -548,7 +568,7 @@ class ProcessRuntime:
             await self.wait(container_id, _KILL_TIMEOUT_S)
 
     def _send(self, container_id: str, number: int) -> None:
-        """Send a signal through the pidfd, which cannot reach another process."""
+        """Signal a container's shim through its pidfd, which is safe against PID reuse."""
         descriptor = self._watched.get(container_id)
         if descriptor is not None:
             with contextlib.suppress(ProcessLookupError):
@@ -596,8 +616,8 @@ class ProcessRuntime:
     def _remove_group(self, container_id: str) -> None:
         """Remove a container's cgroup.
 
-        If an exec process still holds it, its limits are lifted so that the pod's can shrink, and
-        it is removed with the pod's cgroup.
+        If an exec process is still in the cgroup, it is left to be removed with the pod's cgroup.
+        Its limits are lifted in the meantime, so that the pod's limits can still be lowered.
         """
         path = self._group_of.pop(container_id, "")
         if self._groups is None or not path:

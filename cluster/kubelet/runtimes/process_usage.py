@@ -46,7 +46,10 @@ def of_groups(
 
 
 def of_folders(folders: Mapping[str, str]) -> dict[str, Usage]:
-    """Return usage by container ID, skipping exited ones. For `folders`, see `records`."""
+    """Return the usage of running containers by ID, measured from /proc.
+
+    `folders` maps each container ID to its bundle directory.
+    """
     found = {}
     for container_id, folder in folders.items():
         shim = records.process_of(folder)

@@ -35,7 +35,7 @@ class CleanupResult:
 
 
 class Reaper(Protocol):
-    """Stops a node's pods in a container runtime. Raises OSError if that does not respond."""
+    """Stops a node's pods in a container runtime. Methods raise OSError if the runtime is down."""
 
     def stop_all(self) -> int:
         """Kill all running containers and return their number."""
@@ -65,10 +65,10 @@ def reap(data_dir: str) -> CleanupResult:
 
 
 def halt(data_dir: str, grace_s: float) -> int:
-    """Stop the node's processes and mounts like a host shutdown. Raises like `reap`.
+    """Stop the node's processes and unmount its volumes, as in an orderly host shutdown.
 
     Programs get SIGTERM, and SIGKILL after `grace_s`. Records, logs and volumes are kept, so the
-    next kubelet sees the same state as after a reboot.
+    next kubelet sees the same state as after a reboot. This raises the same errors as `reap`.
     """
     data_dir = os.path.abspath(data_dir)
     terminate([data_dir], grace_s)
@@ -118,7 +118,7 @@ def power_off(data_dir: str) -> int:
 
 
 def _thaw(data_dir: str) -> None:
-    """A pause fault whose helper was killed leaves its containers frozen."""
+    """Thaw the node's cgroups, which a pause fault leaves frozen if its helper was killed."""
     if (tree := detection.recorded(data_dir)) is not None:
         tree.thaw_all()
 
@@ -196,7 +196,7 @@ def _family(pid: int) -> list[records.Process]:
 
 
 def _marked_processes(data_dir: str) -> list[records.Process]:
-    """Find plain-mode processes that have lost their shim, by their environment."""
+    """Find unisolated container processes by their environment, even if their shim is gone."""
     marker = b"RAYKUBE_MOUNTS=" + os.fsencode(data_dir) + b"/"
     found = []
     for name in filter(str.isdigit, os.listdir("/proc")):

@@ -25,7 +25,7 @@ UNKNOWN = "ContainerStatusUnknown"
 
 @dataclass(frozen=True)
 class Process:
-    """A process's PID and start time. A PID alone may have been reused."""
+    """Identifies a process by its PID and start time, because a PID alone may be reused."""
 
     pid: int
     start_ticks: int
@@ -48,7 +48,7 @@ def pod_uids(data_dir: str) -> list[str]:
 
 
 def folders(data_dir: str) -> Iterator[str]:
-    """Yield every container directory of a node, with attempts in order."""
+    """Yield every container directory of a node. A container's instances are in start order."""
     pods = os.path.join(data_dir, "pods")
     for uid in _names(pods):
         for name in _names(os.path.join(pods, uid, "containers")):

@@ -1,7 +1,7 @@
 """Adds a container's seccomp profile to its OCI configuration.
 
-A Localhost profile is a JSON file below `seccomp` in the node's directory. It may have the OCI
-format, or that of container engines with `archMap`, `includes` and `excludes`.
+A Localhost profile is a JSON file below `seccomp` in the node's directory. It may be in the OCI
+format, or in Docker's extended format with `archMap`, `includes` and `excludes`.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def _default(kept: frozenset[str]) -> tuple[Object, str]:
 
 
 def _to_oci(profile: Object, kept: Collection[str], machine: str) -> Object:
-    """Keep the rules that apply to this container and host, in the OCI format."""
+    """Convert a seccomp profile to the OCI format, dropping the rules that do not apply here."""
     rules = [
         {key: rule[key] for key in ("action", "errnoRet", "args") if rule.get(key) is not None}
         | {"names": rule.get("names") or [rule["name"]]}
@@ -154,7 +154,11 @@ def _numbers(rule: Object) -> Iterator[int]:
 
 
 def _alternatives(given: Iterable[Object]) -> list[list[Comparison]]:
-    """Combine conditions with AND, or with OR if several concern the same argument."""
+    """Group a seccomp rule's argument conditions into alternatives.
+
+    The conditions must all hold, unless several test the same argument, in which case any one of
+    them is enough.
+    """
     found = [
         (int(a["index"]), OPERATORS[a["op"]], int(a["value"]), int(a.get("valueTwo") or 0))
         for a in given

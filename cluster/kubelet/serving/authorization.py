@@ -1,6 +1,7 @@
 """Authorizes kubelet clients through a SubjectAccessReview, like upstream's webhook mode.
 
-A certificate from the cluster CA only proves identity, since ordinary users have them too.
+A certificate from the cluster CA proves only the client's identity, because ordinary users also
+have such certificates.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ REVIEWS = find("authorization.k8s.io/v1/subjectaccessreviews")
 
 
 class DelegatedAuthorization:
-    """Caches decisions briefly. Raises ApiError or ClientError if the review fails."""
+    """Authorizes requests through the API server, and caches the decisions briefly.
+
+    Methods raise ApiError or ClientError if the SubjectAccessReview fails.
+    """
 
     def __init__(self, client: Client, seams: Seams, node_name: str) -> None:
         self._client, self._clock, self._node_name = client, seams.clock, node_name

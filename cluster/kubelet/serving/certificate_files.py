@@ -1,7 +1,7 @@
 """Stores a kubelet's rotated certificates in files that are replaced atomically.
 
 The node's initial certificates are separate files, which are rewritten whenever the node is
-started. Of the two, the certificate that expires later is used.
+started. The kubelet uses the initial or the rotated certificate, whichever expires later.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from cryptography import x509
 
 @dataclass(frozen=True)
 class Pair:
-    """The paths of a certificate and its key (possibly one file), and its validity in Unix time."""
+    """The paths of a certificate and its key, and the validity period in Unix time.
+
+    Both paths may name the same file.
+    """
 
     cert: str
     key: str
@@ -43,7 +46,10 @@ class CertificateFile:
         self._first = (first_cert, first_key)
 
     def current(self) -> Pair:
-        """Return the pair to use. Raises OSError or ValueError if the initial one is unreadable."""
+        """Return the initial or the rotated certificate, whichever expires later.
+
+        Raises OSError or ValueError if the initial certificate is unreadable.
+        """
         first = read(*self._first)
         try:
             own = read(self._path, self._path)
@@ -52,7 +58,10 @@ class CertificateFile:
         return own if own.ends_s > first.ends_s else first
 
     def save(self, cert: bytes, key: bytes) -> Pair:
-        """Store a new pair. Raises ValueError, and keeps the old pair, if it is invalid."""
+        """Store a new certificate and key.
+
+        If the certificate is invalid, raise ValueError and keep the old files.
+        """
         x509.load_pem_x509_certificate(cert)
         os.makedirs(self._folder, mode=0o700, exist_ok=True)
         new = f"{self._path}.new"

@@ -40,7 +40,10 @@ METRICS = {
 
 @dataclass(frozen=True)
 class CertificateRequest:
-    """The signer, usage and subject to request. `names` are a server's DNS names and IPs."""
+    """The parameters of a certificate to request.
+
+    `names` lists the DNS names and IP addresses of a serving certificate.
+    """
 
     signer: str
     usage: str
@@ -57,11 +60,11 @@ def serving(node: str, names: Sequence[str]) -> CertificateRequest:
 
 
 class RequestDenied(Exception):
-    """The request was denied or has failed."""
+    """The CertificateSigningRequest was denied or has failed."""
 
 
 class Rotation:
-    """Rotates one certificate in `run`, and calls `use` with each new certificate."""
+    """Keeps renewing one certificate while `run` is active, and passes each new one to `use`."""
 
     def __init__(
         self,

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Request:
-    """A request. `query` has the last value of each parameter, and `values` has all of them.
+    """An HTTP request. `query` holds the last value of each parameter, and `values` holds all.
 
     Header names are in lower case, and repeated headers are joined with commas.
     """
@@ -46,7 +46,10 @@ class Response:
 
 @dataclass(frozen=True)
 class Upgrade:
-    """A protocol upgrade. `run` gets the connection, which is closed when it returns."""
+    """A response that upgrades the connection to another protocol.
+
+    `run` is called with the connection, which is closed when `run` returns.
+    """
 
     headers: Mapping[str, str]
     run: Callable[[Link], Awaitable[None]]
@@ -63,7 +66,7 @@ class HandlerAdapter:
     """Adapts a handler to `HttpListener`, and cancels it when the client disconnects."""
 
     def __init__(self, handler: Handler, tasks: Tasks) -> None:
-        """Failures are reported to `tasks`."""
+        """Wrap a handler. Its unexpected errors are reported through `tasks`."""
         self._handler, self._tasks = handler, tasks
 
     async def __call__(self, given: messages.Request) -> None:
@@ -84,7 +87,11 @@ class HandlerAdapter:
             return Response(500, once(b"internal error\n"))
 
     async def _upgrade(self, given: messages.Request, answer: Upgrade) -> None:
-        """Run an upgraded protocol. It is not cancelled: it stops cleanly when the link closes."""
+        """Upgrade the connection and run the new protocol.
+
+        A disconnect does not cancel the protocol handler, which stops cleanly when it sees the
+        connection close.
+        """
         assert given.take_over is not None
         link = None
         try:

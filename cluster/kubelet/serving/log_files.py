@@ -15,7 +15,7 @@ _PIECE_BYTES = 1 << 16
 
 
 def answer(folder: str, path: str) -> Response:
-    """Serve a request path: a file, or links for a directory. Only `folder` is accessible."""
+    """Serve a log file or a directory listing. Paths outside `folder` are not accessible."""
     root = Path(folder).resolve()
     found = Path(root, path.removeprefix(PREFIX)).resolve()
     if not found.is_relative_to(root) or not found.exists():
@@ -32,7 +32,7 @@ def _listing(folder: Path) -> bytes:
 
 
 async def _pieces(path: Path) -> AsyncIterator[bytes]:
-    """Yield a file up to its current size, because a log keeps growing."""
+    """Yield a file's contents in chunks, stopping at its initial size because logs keep growing."""
     with path.open("rb") as file:
         left = os.fstat(file.fileno()).st_size
         while left > 0 and (piece := file.read(min(left, _PIECE_BYTES))):

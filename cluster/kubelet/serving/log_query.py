@@ -126,7 +126,10 @@ def _read(path: str, query: Query) -> list[bytes]:
 
 
 def select(lines: Iterable[bytes], query: Query) -> Iterator[bytes]:
-    """Filter lines. A line without a local timestamp continues the previous line."""
+    """Yield the log lines that match a query.
+
+    A line without a timestamp is treated as a continuation of the previous line.
+    """
     since, until = _stamp(query.since_s), _stamp(query.until_s)
     wanted, is_in_time = regex.compile(query.pattern), since is None
     for line in lines:

@@ -32,7 +32,7 @@ class Pods(Protocol):
     def pod_objects(self) -> list[Object]: ...
 
     def container_attempts(self, namespace: str, pod: str, name: str) -> Sequence[Container] | None:
-        """Return a container's attempts, oldest first, or None if it does not exist."""
+        """Return a container's instances, oldest first, or None if there is no such container."""
         ...
 
     def pod_address(self, namespace: str, pod: str) -> str:
@@ -44,7 +44,7 @@ May = Callable[[Request], Awaitable[bool]]
 
 
 async def anybody(request: Request) -> bool:
-    """Allow every request. With TLS, a certificate from the cluster CA is then required."""
+    """Authorize every request. With TLS, clients then need a certificate from the cluster CA."""
     return True
 
 
@@ -56,7 +56,7 @@ class KubeletServer:
         may: May = anybody,
         runtime: Interactive | None = None,
     ) -> None:
-        """`may` authorizes a request, and may raise Unauthenticated."""
+        """Create the server. `may` authorizes each request, and may raise Unauthenticated."""
         self._streams = Streams(seams, pods, runtime)
         self._may = may
         self._seams = seams
@@ -73,7 +73,11 @@ class KubeletServer:
         self.port = 0
 
     async def start(self, host: str, port: int, tls_files: Mapping[str, str]) -> None:
-        """Start serving. A client certificate must be from the cluster CA; `may` does the rest."""
+        """Start serving.
+
+        TLS verifies client certificates against the cluster CA, and the `may` callback then
+        authorizes each request.
+        """
         must_show = self._may is anybody
         context = tls.server_context(tls_files, require_client=must_show) if tls_files else None
         self._context = context
@@ -170,7 +174,7 @@ class KubeletServer:
 
 
 def waiting_reason(pods: Sequence[Object], key: str, container: str) -> str:
-    """Return why a container has not started, in the words of upstream's log endpoint."""
+    """Return why a container has not started, using the upstream log endpoint's wording."""
     status = next((pod.get("status") or {} for pod in pods if meta.key(pod) == key), {})
     lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
     statuses = (each for name in lists for each in status.get(name) or ())

@@ -76,7 +76,10 @@ class MetricShipper:
         self._more.set()
 
     async def ship(self) -> bool:
-        """Wait for a measurement and send the oldest. Raises OSError or TimeoutError."""
+        """Send the oldest buffered measurement, waiting for one if the buffer is empty.
+
+        Raises OSError or TimeoutError.
+        """
         await self._more.wait()
         body = self._waiting[0]
         try:

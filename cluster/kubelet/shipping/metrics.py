@@ -1,4 +1,4 @@
-"""Encodes metrics as OTLP JSON or Prometheus remote write. Pure."""
+"""Encodes metrics as OTLP JSON or Prometheus remote write. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ _PASSING = frozenset({408, 429})
 
 
 class PostRejected(OSError):
-    """The collector returned an error. With `is_final`, a retry would fail again."""
+    """The collector returned an error. If `is_final` is set, a retry would fail too."""
 
     def __init__(self, url: str, status: int, text: bytes) -> None:
         super().__init__(f"{url} returned {status}: {text[:200]!r}")
@@ -31,7 +31,10 @@ class PostRejected(OSError):
 
 @dataclass(frozen=True)
 class Target:
-    """A collector's http or https URL. Its certificate is verified by `ca` or the system's CAs."""
+    """The HTTP or HTTPS endpoint of a collector.
+
+    Its certificate is verified against `ca` if set, and against the system's CAs otherwise.
+    """
 
     url: str
     form: str
@@ -43,9 +46,10 @@ class Target:
     def of_config(
         cls, config: Mapping[str, Any], setting: str, forms: Collection[str], period_s: float
     ) -> Target:
-        """Parse `{url, format, headers, ca, period_s}`. The default format is `forms`' first.
+        """Parse a collector's settings, `{url, format, headers, ca, period_s}`.
 
-        Raises a ValueError that names the `setting`.
+        The default format is the first entry of `forms`. Invalid settings raise a ValueError that
+        names `setting`.
         """
         form, url = str(config.get("format", next(iter(forms)))), str(config.get("url", ""))
         parts = urlsplit(url)
@@ -66,7 +70,11 @@ class Sender:
         self._tls = ssl.create_default_context(cafile=target.ca or None)
 
     async def post(self, body: bytes, headers: Mapping[str, str]) -> None:
-        """Post a body. Raises PostRejected, or OSError or TimeoutError (outcome unknown)."""
+        """Post a body to the collector.
+
+        Raises PostRejected if the collector returns an error, and OSError or TimeoutError if the
+        outcome is unknown.
+        """
         sent = {"user-agent": "raykube", "accept": "*/*", **headers, **self._target.headers}
         async with asyncio.timeout(_TIMEOUT_S):
             response = await fetch(
@@ -83,7 +91,10 @@ class Sender:
 
 
 async def repeat(clock: Clock, ship: Callable[[], Awaitable[bool]], period_s: float) -> None:
-    """Call `ship` forever, immediately if it returns True, and with back-off after failures."""
+    """Call `ship` every `period_s`, forever, backing off after failures.
+
+    If `ship` returns True, it is called again immediately.
+    """
     wait_s = period_s
     while True:
         try:

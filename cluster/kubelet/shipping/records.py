@@ -1,4 +1,4 @@
-"""Parses log entries, and encodes them as JSON lines or OTLP JSON. Pure."""
+"""Parses log entries, and encodes them as JSON lines or OTLP JSON. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -28,7 +28,11 @@ def target(config: Mapping[str, Any]) -> Target:
 
 @dataclass(frozen=True)
 class Batch:
-    """A batch, the positions after it by inode (`sent`), and the inodes of all logs (`here`)."""
+    """A batch of log records.
+
+    `sent` maps each log file's inode to its offset after this batch. `here` holds the inodes of all
+    existing log files.
+    """
 
     records: list[Record]
     sent: dict[int, int]
@@ -92,7 +96,10 @@ def read(folder: str, sent: Mapping[int, int]) -> Batch:
 
 @dataclass
 class Positions:
-    """The bytes `sent` by inode. They are saved to a file after each accepted batch."""
+    """The offset up to which each log file has been sent, keyed by inode.
+
+    The offsets are saved to disk after each accepted batch.
+    """
 
     path: str
     sent: dict[int, int] = field(default_factory=dict)

@@ -1,4 +1,7 @@
-"""Formats the metrics endpoints as Prometheus text, under upstream's names. Pure."""
+"""Formats the kubelet's metrics as Prometheus text, using the upstream metric names.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -169,7 +172,10 @@ def _network(now: Snapshot) -> Iterator[Family]:
 
 
 def own(now: Snapshot, terminations: Mapping[tuple[str, str, str], int]) -> list[Family]:
-    """Return the kubelet's own families. `terminations` is by container type, code and reason."""
+    """Return the kubelet's own metric families.
+
+    `terminations` counts terminated containers by container type, exit code and reason.
+    """
     running = sum(len(p.containers) for p in now.pods)
     return [
         Family("kubelet_node_name", "gauge", "The node's name. The count is always 1.",
@@ -196,7 +202,7 @@ _VOLUME_FAMILIES = (
 
 
 def volumes(now: Snapshot) -> Iterator[Family]:
-    """Yield claim usage. A claim that several pods use is reported once."""
+    """Yield the usage metrics of PersistentVolumeClaims, reporting a shared claim only once."""
     found = {volume.claim: volume for p in now.pods for volume in p.volumes if volume.claim}
     for name, help_, field in _VOLUME_FAMILIES if found else ():
         samples = []
@@ -208,7 +214,10 @@ def volumes(now: Snapshot) -> Iterator[Family]:
 
 
 def shipped(now: Snapshot) -> list[Family]:
-    """Return all families once each. Container metrics use cAdvisor's names."""
+    """Return the metric families to send to a collector, without duplicates.
+
+    Container metrics use cAdvisor's names.
+    """
     found = [*resource(now), *volumes(now), *cadvisor(now)]
     return list({family.name: family for family in found}.values())
 

@@ -48,7 +48,7 @@ class Interface:
 
 @dataclass(frozen=True)
 class NodeUsage:
-    """The host's usage. `cpu_ns` covers all CPUs since the boot at `booted_at_s`."""
+    """The host's resource usage. `cpu_ns` is the total time of all CPUs since `booted_at_s`."""
 
     cpu_ns: int
     booted_at_s: float

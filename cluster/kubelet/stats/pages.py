@@ -51,9 +51,10 @@ class StatsPages:
         groups: PodGroups | None = None,
         more: Callable[[], Iterable[str]] = tuple,
     ) -> None:
-        """`folder` is the data directory, and `volumes` returns a pod's volume usage by UID.
+        """Set up the stats and metrics endpoints.
 
-        `more` returns other components' lines for /metrics.
+        `folder` is the data directory. `volumes` returns a pod's volume usage, given its UID.
+        `more` returns additional lines for /metrics from other components.
         """
         self._volumes, self._terminations = volumes, terminations or Terminations()
         self._seams, self._runtime, self._pods = seams, runtime, pods
@@ -123,7 +124,7 @@ class StatsPages:
         return Snapshot(self._seams.clock.wall(), self._name, node, tuple(pods))
 
     def _interface(self, uid: str, links: Mapping[str, Interface]) -> Interface | None:
-        """Return a pod's counters from the node's end of its veth pair."""
+        """Return a pod's network counters, read from the node's end of its veth pair."""
         if not isinstance(self._runtime, NetworkedRuntime) or not (
             path := self._runtime.network(uid)
         ):

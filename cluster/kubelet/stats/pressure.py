@@ -1,6 +1,6 @@
 """Reads pressure stall information (PSI) for CPU, memory and I/O.
 
-The host's is in /proc/pressure, and each cgroup v2 has its own files.
+The host's values are in /proc/pressure, and each v2 cgroup has its own PSI files.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ RESOURCES = ("cpu", "memory", "io")
 
 @dataclass(frozen=True)
 class Stall:
-    """Stall time in total, and as a percentage of the last 10, 60 and 300 seconds."""
+    """The total stall time, and the stalled percentage of the last 10, 60 and 300 seconds."""
 
     total_us: int = 0
     avg10: float = 0.0
@@ -26,7 +26,11 @@ class Stall:
 
 @dataclass(frozen=True)
 class Pressure:
-    """The time during which `some` processes were stalled, and all of them (`full`)."""
+    """The stall times of one resource.
+
+    `some` counts the time when at least one process was stalled, and `full` counts the time when
+    all were.
+    """
 
     some: Stall = Stall()
     full: Stall = Stall()

@@ -1,4 +1,4 @@
-"""Usage snapshots, and the rates between two of them. Pure."""
+"""Usage snapshots, and the rates between two of them. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class VolumeUsage:
 
 @dataclass(frozen=True)
 class PodUsage:
-    """A pod's usage. `containers` holds the running containers, which the totals cover."""
+    """A pod's resource usage. `containers` and the totals include only running containers."""
 
     pod: Object
     containers: tuple[ContainerUsage, ...]
@@ -82,13 +82,13 @@ class Snapshot:
     pods: tuple[PodUsage, ...]
 
     def processor_times(self) -> dict[str, int]:
-        """Return CPU nanoseconds by container ID, with the node's under ""."""
+        """Return the CPU time in nanoseconds by container ID. The key "" holds the node's total."""
         found = {c.container.container_id: c.usage.cpu_ns for p in self.pods for c in p.containers}
         return found | {"": self.node.cpu_ns}
 
 
 def rates(now: Snapshot, before: Snapshot | None) -> Mapping[str, int]:
-    """Return CPU usage in nanocores, with the keys of `processor_times`."""
+    """Return the CPU usage between two snapshots in nanocores, keyed like `processor_times`."""
     if before is None or now.at_s - before.at_s < MIN_RATE_S:
         return {}
     span_s, old = now.at_s - before.at_s, before.processor_times()

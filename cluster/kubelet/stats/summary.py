@@ -1,4 +1,4 @@
-"""Builds /stats/summary in upstream's stats.k8s.io/v1alpha1 format. Pure."""
+"""Builds /stats/summary in upstream's stats.k8s.io/v1alpha1 format. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cluster.machinery.meta import Object
 
 
 def document(now: Snapshot, rates: Mapping[str, int]) -> Object:
-    """Build the summary. For `rates`, see `snapshot.rates`."""
+    """Build the /stats/summary response. `rates` is the result of `snapshot.rates`."""
     at = meta.format_time(now.at_s)
     node, pods = _node(now.node_name, now.node, at, rates), [_pod(p, at, rates) for p in now.pods]
     if now.node.swap_bytes:
@@ -132,7 +132,10 @@ def _psi(pressure: Pressures, resource: str) -> Object:
 
 
 def _stall(stall: Stall) -> Object:
-    """Build stall stats. As upstream, the total is the kernel's value in microseconds."""
+    """Build the PSI stats of one resource.
+
+    As in the upstream kubelet, `total` is in microseconds.
+    """
     averages = {"avg10": stall.avg10, "avg60": stall.avg60, "avg300": stall.avg300}
     return {"total": stall.total_us, **averages}
 

@@ -61,7 +61,10 @@ async def _up(client: Duplex, pod: Link) -> None:
 
 
 class SpdyPortForward:
-    """Port forwarding over SPDY. Streams have the headers `streamtype`, `port`, `requestid`."""
+    """Serves port forwarding over SPDY.
+
+    The headers `streamtype`, `port` and `requestid` identify each stream.
+    """
 
     def __init__(self, channel: Channel, dial: Dial, clock: Clock) -> None:
         self._dial, self._clock = dial, clock
@@ -103,7 +106,7 @@ class SpdyPortForward:
             self._spawn(self._forward(data, error))
 
     async def _give_up(self, request: str, stream: Stream) -> None:
-        """Reset a stream whose partner does not arrive in time."""
+        """Reset a data or error stream if the other stream of its pair is not opened in time."""
         await self._clock.sleep(PAIR_TIMEOUT_S)
         if self._waiting.get(request) is stream:
             del self._waiting[request]

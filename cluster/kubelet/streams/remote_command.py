@@ -1,4 +1,4 @@
-"""Connects a client's streams to a command's until either side finishes."""
+"""Copies data between a client and a remote command until either side finishes."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ async def serve(
 async def _goodbye(
     client: CommandClient, status: statuses.Status, *, has_input: bool = False
 ) -> None:
-    """Wait for the client to close first, so that it does not lose output in flight."""
+    """Send the final status, and wait for the client to close the connection.
+
+    Closing first could make the client lose output that is still in flight.
+    """
     async with alongside(*([_discard(client)] if has_input else [])):
         await client.finish(status)
         with contextlib.suppress(TimeoutError):
@@ -53,7 +56,7 @@ async def _goodbye(
 
 
 async def _discard(client: CommandClient) -> None:
-    """Discard input, so that it neither blocks the connection nor hides its closing."""
+    """Read and discard the client's input, so that a disconnect can still be detected."""
     while await client.read_input():
         pass
 
@@ -103,7 +106,10 @@ async def _sizes(client: CommandClient, running: Running) -> None:
 
 
 async def _pings(client: CommandClient, clock: Clock) -> None:
-    """Ping the client. While its input is not read, only a write detects a disconnect."""
+    """Ping the client periodically.
+
+    While the client's input is not being read, only a failed write reveals a disconnect.
+    """
     with contextlib.suppress(ConnectionError):
         while True:
             await clock.sleep(PING_S)

@@ -65,7 +65,7 @@ class Streams:
         self._open = 0
 
     async def handle(self, request: Request) -> Response | Upgrade:
-        """Handle `/KIND/NAMESPACE/POD[/UID][/CONTAINER]`, for one of PREFIXES."""
+        """Handle a request for `/KIND/NAMESPACE/POD[/UID][/CONTAINER]`, such as KIND=exec."""
         kind, namespace, pod, *rest = (*request.path.strip("/").split("/"), "", "")
         rest = [part for part in rest if part]
         try:
@@ -177,7 +177,7 @@ class Streams:
         return self._runtime.network(uids[0]) if uids else ""
 
     async def _dial(self, network: str, address: str, port: int, pod: str) -> Link:
-        """Connect to a pod's port. In its own network, loopback addresses are tried too."""
+        """Connect to a pod's port. If the pod has its own network namespace, also try loopback."""
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_S):
                 if network:
@@ -234,7 +234,7 @@ class Streams:
 
 
 async def _gone(link: Link) -> None:
-    """Wait for the link to close, which a task blocked on its input would not notice."""
+    """Wait for the connection to close, which a blocked stream handler would not notice."""
     await link.closed.wait()
 
 
@@ -256,7 +256,10 @@ def wanted_streams(values: Mapping[str, list[str]]) -> StreamOptions:
 
 
 def spdy_protocol(headers: Mapping[str, str], supported: Sequence[str]) -> str:
-    """Return the client's first supported protocol version. Raises HandshakeRefused."""
+    """Return the first protocol version that the client offers and this server supports.
+
+    Raises HandshakeRefused.
+    """
     if headers.get("upgrade", "").strip().lower() != SPDY:
         raise HandshakeRefused("unable to upgrade: missing upgrade headers in request")
     listed = headers.get("x-stream-protocol-version", "").split(",")

@@ -1,4 +1,7 @@
-"""Builds the exit status for the error stream of the remote command protocols. Pure."""
+"""Builds the exit status for the error stream of the remote command protocols.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ SUCCESS: Status = {"metadata": {}, "status": "Success"}
 
 
 def exited(code: int) -> Status:
-    """Build a command's status. Clients read the exit code from its cause."""
+    """Build the Status object for a command's exit. A non-zero code is reported as a cause."""
     if code == 0:
         return SUCCESS
     return {

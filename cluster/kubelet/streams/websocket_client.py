@@ -61,7 +61,11 @@ class WebSocketCommandClient:
             return
 
     async def _take(self, piece: Piece) -> None:
-        """Handle a fragment. Input is streamed; control and base64 messages are reassembled."""
+        """Handle a WebSocket message fragment.
+
+        Stdin data is forwarded as it arrives, while control messages and base64 messages are
+        reassembled first.
+        """
         data = piece.data
         if self._channel is None and data:
             self._channel, data = data[0], data[1:]

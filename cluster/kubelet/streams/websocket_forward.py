@@ -1,7 +1,8 @@
 """Port forwarding over plain WebSocket, with a data and an error channel for each port.
 
-Channel 2n is the data of port n, and 2n+1 its errors. We start each channel with the port as two
-little-endian bytes. A channel cannot be closed separately from the connection.
+For the nth port, channel 2n carries data and channel 2n+1 carries errors. The server starts each
+channel by sending the port number as two little-endian bytes. A channel cannot be closed separately
+from the connection.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Pod volumes: their contents (`payload`, pure), how they are written and where they mount.
+"""Sets up, updates and removes the volumes of pods.
 
-Mounting them inside a container is done by `runtimes.helpers`.
+`payload` computes the contents of projected volumes. `runtimes.helpers` mounts the volumes inside
+containers.
 """

@@ -1,7 +1,8 @@
 """Replaces all files of a volume atomically, like upstream's AtomicWriter.
 
-The files are in a directory that the link `..data` points to, and the link is swapped by a rename.
-The visible names are links through it, so a reader sees either all old or all new files.
+The files are in a directory that the symlink `..data` points to, and that symlink is swapped by a
+rename. The visible file names are symlinks into `..data`, so a reader sees either all old or all
+new files.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ class File:
 
 
 def write(folder: str, files: Mapping[str, File]) -> bool:
-    """Make the volume hold exactly `files`, by relative path. Return False if it already did."""
+    """Replace the volume's contents with `files`, and return whether anything changed.
+
+    The keys of `files` are relative paths.
+    """
     for path in files:
         parts = path.split("/")
         if path.startswith(("/", "..")) or ".." in parts or not all(parts):

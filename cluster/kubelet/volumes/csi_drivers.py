@@ -38,7 +38,7 @@ class CsiDrivers:
         on_change: Callable[[], None],
         period_s: Callable[[str], float | None] = lambda _name: None,
     ) -> None:
-        """`period_s` returns how often to refresh a driver's volume limit."""
+        """Create the registry. `period_s` returns how often to refresh a driver's volume limit."""
         self._client, self._seams, self._node = client, seams, node
         self._on_change, self._period_s = on_change, period_s
         self._asked_s: dict[str, float] = {}
@@ -68,7 +68,7 @@ class CsiDrivers:
             await self._seams.clock.sleep(_PERIOD_S)
 
     async def _ask_again(self, driver: Driver) -> None:
-        """Refresh a driver's volume limit, which other attachments to the host also consume."""
+        """Refresh a driver's volume limit, which can change when other disks are attached."""
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 

@@ -1,7 +1,8 @@
 """Expands volumes on the node, and reports the progress in the claim's status.
 
-A resizer that supports recovery signals the node's turn in `allocatedResourceStatuses`. The node
-reports its progress there, and the resizer retries an infeasible expansion with another size.
+A resizer that supports recovery from failed expansions uses `allocatedResourceStatuses` to signal
+that node expansion is pending. The node reports its progress in the same field. If an expansion is
+infeasible, the resizer can retry it with another size.
 """
 
 from __future__ import annotations
@@ -40,8 +41,8 @@ def _step(claim: Object) -> str:
 async def follow(client: Client, plugin: Plugin, wanted: VolumeSpec, placed: MountedVolume) -> None:
     """Expand a mounted volume to its PersistentVolume's size, and update the claim.
 
-    A volume that cannot grow online (EBUSY) stays pending until the next pod mounts it. Raises
-    NotExpanded for errors that are retried.
+    A volume that cannot be expanded online (EBUSY) stays pending until the next pod mounts it.
+    Errors that should be retried raise NotExpanded.
     """
     claim, volume = wanted.claim, wanted.volume
     if claim is None or volume is None or wanted.read_only or not is_due(claim, volume):
@@ -72,9 +73,10 @@ def _grown(claim: Object, volume: Object) -> Object:
 
 
 async def _failed(client: Client, claim: Object, volume: Object, error: NotExpanded) -> bool:
-    """Report a failure, and return whether to stop retrying.
+    """Record a failed expansion in the claim, and return whether to stop retrying.
 
-    Retries stop if the expansion is infeasible, or if it failed before and the request has changed.
+    Retries stop if the expansion is infeasible, or if it has failed before and the requested size
+    has since changed.
     """
     if not error.is_final:
         return False

@@ -30,7 +30,10 @@ class LocalStore:
         return os.path.join(self._root, handle, *parts)
 
     def mount_point(self, handle: str, *, block: bool) -> str:
-        """Return the path for pods: a link to a block device, a directory, or a link to one."""
+        """Return the path at which pods access a volume.
+
+        It is a directory, or a symlink to a directory or block device.
+        """
         return self.path(handle, "device" if block else "mount")
 
     def make(self, handle: str, size_bytes: int, *, block: bool, limited: bool) -> None:
@@ -79,7 +82,7 @@ class LocalStore:
             os.symlink("data", link)
 
     def leave(self, handle: str) -> None:
-        """Unmount a volume and detach its loop device after the last pod has left."""
+        """Unmount a volume and detach its loop device, once no pod uses it."""
         mounting.unmount(self.path(handle, "mount"))
         image = self.path(handle, "image")
         if os.path.lexists(self.path(handle, "device")):

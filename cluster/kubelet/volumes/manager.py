@@ -56,7 +56,7 @@ class VolumeManager:
         client: Client | None = None,
         node: Callable[[], Object] = lambda: {"metadata": {"name": ""}},
     ) -> None:
-        """`node` returns the current Node, with at least its labels. `client` reads claims."""
+        """Create the manager. `node` returns the current Node, which must include its labels."""
         self._told: list[str] = []
         self._data_dir = data_dir
         self._client, self._node = client, node
@@ -94,7 +94,10 @@ class VolumeManager:
                 await plugin.check(placed)
 
     def look_again(self, uid: str) -> bool:
-        """Mark a pod's claim-backed and renewable volumes for a recheck; return if it has any."""
+        """Mark a pod's claim-backed and republishable volumes to be checked again.
+
+        Return whether the pod has any such volumes.
+        """
         standing = self._placements.of_pod(uid)
         found = [p for p in standing if p.claim or self._is_renewed(p)]
         self._verified -= {(uid, placed.name) for placed in found}
@@ -218,7 +221,7 @@ class VolumeManager:
         return Mount(source, target, read_only, recursive=recursive)
 
     def _inside(self, pod: Object, mount: Object, outer: Mount) -> list[Mount]:
-        """Return the extra mounts for the node's directories inside this one."""
+        """Return additional mounts for the node's remapped directories that lie inside a volume."""
         placed = self._placements.get(pod["metadata"]["uid"], mount["name"])
         if placed is None or mount.get("subPath") or mount.get("subPathExpr"):
             return []
@@ -270,7 +273,10 @@ class VolumeManager:
             raise OSError(f"{left[0]} is still mounted: its files are not removed")
 
     async def _report(self, names: list[str]) -> None:
-        """Write `status.volumesInUse` before using a volume, so that it stays attached."""
+        """Update the Node's `status.volumesInUse`.
+
+        This must precede the use of a volume, so that the volume is not detached.
+        """
         if self._client is None or names == self._told:
             return
         patch = {"status": {"volumesInUse": names or None}}
@@ -279,7 +285,9 @@ class VolumeManager:
         self._told = names
 
     async def begin(self) -> None:
-        """Report the volumes in use from before this kubelet, as the Node may be out of date."""
+        """Report the volumes that were in use before the kubelet restarted, as the Node may be
+        stale.
+        """
         self._told = ["unknown"]
         await self._report(self.in_use())
 
@@ -302,7 +310,11 @@ class VolumeManager:
 
 
 def _part(root: str, text: str, name: str, place: str) -> str:
-    """Return the source for a subPath. With root, it is a bind mount of the checked path."""
+    """Return the mount source for a subPath.
+
+    As root, the validated path is first bind-mounted at `place`, so that it cannot be swapped
+    afterwards.
+    """
     try:
         path = sub_paths.resolve(root, text, name)
         descriptor = sub_paths.open_inside(root, path)

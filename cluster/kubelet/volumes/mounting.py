@@ -1,4 +1,4 @@
-"""Host mounts and loop devices. These functions block, and raise OSError."""
+"""Manages host mounts and loop devices. These functions block, and raise OSError on failure."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def tmpfs(target: str, size_bytes: int | None) -> None:
 
 
 def run(*command: str, good: Sequence[int] = (0,)) -> str:
-    """Run a program and return its output. Raises OSError unless its exit code is `good`."""
+    """Run a program and return its output. Raises OSError if its exit code is not in `good`."""
     program = find(command[0])
     if program is None:
         raise OSError(errno.ENOENT, f"{command[0]} is not installed on this node")
@@ -112,7 +112,7 @@ def make_image(image: str, size_bytes: int, *, formatted: bool) -> None:
 
 
 def mount_device(device: str, target: str, kind: str = "", options: Iterable[str] = ()) -> None:
-    """Mount a device. A blank device is first formatted as `kind`, or ext4."""
+    """Mount a block device. A blank device is first formatted as `kind`, by default ext4."""
     if is_mounted(target):
         return
     found = run("blkid", "-p", "-s", "TYPE", "-o", "value", device, good=(0, _BLANK))

@@ -24,7 +24,7 @@ def group_of(pod: Object) -> tuple[int | None, str]:
 
 
 def user_of(pod: Object) -> int | None:
-    """Return the runAsUser of all containers of the pod, if they all have the same."""
+    """Return the runAsUser that all of the pod's containers share, or None if they differ."""
     shared = (pod["spec"].get("securityContext") or {}).get("runAsUser")
     contexts = [each.get("securityContext") or {} for each in pod_worker.all_containers(pod)]
     users = {shared if c.get("runAsUser") is None else c["runAsUser"] for c in contexts}
@@ -32,9 +32,10 @@ def user_of(pod: Object) -> int | None:
 
 
 def give(root: str, group: int, policy: str, *, read_only: bool = False) -> None:
-    """Change a volume's group. OnRootMismatch skips a volume whose root already matches.
+    """Recursively change a volume's group ownership to the fsGroup.
 
-    The root is changed last, so that it marks completion.
+    With the policy OnRootMismatch, nothing is done if the root directory already matches. The root
+    is therefore changed last, so that it marks completion.
     """
     if policy == "OnRootMismatch" and not _differs(root, group, read_only):
         return
@@ -60,7 +61,9 @@ def _bits(mode: int, read_only: bool) -> int:
 
 
 def _give(name: str, group: int, folder: int, read_only: bool) -> None:
-    """Change one entry through its directory's descriptor, so that it cannot be swapped."""
+    """Change one file's group and mode, relative to a directory descriptor to avoid symlink
+    races.
+    """
     found = os.stat(name, dir_fd=folder, follow_symlinks=False)
     if not stat.S_ISREG(found.st_mode):
         os.chown(name, -1, group, dir_fd=folder, follow_symlinks=False)

@@ -1,4 +1,7 @@
-"""Builds the files of configMap, secret, downwardAPI and projected volumes. Pure."""
+"""Builds the files of configMap, secret, downwardAPI and projected volumes.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ def _secret_name(secret: Object) -> str:
 def files(
     pod: Object, volume: Object, objects: Objects, allocatable: Mapping[str, str]
 ) -> dict[str, File]:
-    """Return a volume's files by relative path. Raises a ConfigError that names what is missing."""
+    """Return a volume's files by relative path. Raises ConfigError if a source is missing."""
     kind = kind_of(volume)
     if kind != "projected":
         mode = _mode(volume[kind], "defaultMode", 0o644)
@@ -72,7 +75,7 @@ def _of_source(
 
 
 def _mode(source: Object, field: str, otherwise: int) -> int:
-    """Read a file mode, where 0 is a valid value."""
+    """Return the file mode in a field, or the default if it is unset. A mode of 0 is valid."""
     found = source.get(field)
     return otherwise if found is None else int(found)
 
@@ -98,7 +101,10 @@ def _of_object(
 
 
 def _of_token(pod: Object, source: Object, objects: Objects, mode: int) -> dict[str, File]:
-    """Build a token file. It is private if the pod has a user or an fsGroup."""
+    """Build a service account token file.
+
+    It is not world-readable if the pod has a runAsUser or an fsGroup.
+    """
     answer = objects.get(tokens.reference(source))
     if answer is None:
         raise ConfigError("there is no token for the pod's service account")

@@ -1,7 +1,7 @@
-"""Records mounted volumes on disk, so that they survive a kubelet restart.
+"""Records mounted volumes on disk, so that the records survive a kubelet restart.
 
-`DATA/pods/UID/mounted/NAME.json` is written before setup and removed after teardown. Whenever a
-kubelet crashes, the next one therefore knows what may exist.
+`DATA/pods/UID/mounted/NAME.json` is written before setup and removed after teardown. After a crash,
+the next kubelet therefore knows every mount that may exist.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ _RETRY_S, _RETRY_MAX_S = 0.5, 30.0
 
 
 def retry_after_s(tries: int) -> float:
-    """Return a retry delay. It starts short, as a volume is often just being attached."""
+    """Return the delay before a retry. It starts short because volumes often attach quickly."""
     return exponential_s(tries, _RETRY_S, _RETRY_MAX_S)
 
 
@@ -25,8 +25,10 @@ class NotReady(Exception):
 
 
 class NotExpanded(NotReady):
-    """An expansion failed. `is_final`: it certainly did not grow. `is_infeasible`: it never
-    will.
+    """A volume expansion failed.
+
+    `is_final` means that the volume is known not to have grown. `is_infeasible` means that a retry
+    cannot succeed.
     """
 
     def __init__(self, text: str, *, is_final: bool, is_infeasible: bool) -> None:
@@ -35,7 +37,10 @@ class NotExpanded(NotReady):
 
 
 class AttachLimitExceeded(NotReady):
-    """The node's volume limit is reached. The pod fails, so its replacement can go elsewhere."""
+    """The node has reached its volume limit.
+
+    The pod fails, so that it can be replaced elsewhere.
+    """
 
 
 @dataclass(frozen=True)
@@ -66,9 +71,10 @@ class VolumeSpec:
 
 @dataclass(frozen=True)
 class MountedVolume:
-    """A mounted volume. Its record is written to disk before anything is mounted.
+    """A mounted volume, which is recorded on disk before anything is mounted.
 
-    `path` is the directory or block device for containers. `details` belongs to the plugin.
+    `path` is the directory or block device that containers use. `details` holds plugin-specific
+    data.
     """
 
     plugin: str
@@ -89,7 +95,7 @@ class MountedVolume:
 
     @property
     def storage(self) -> str:
-        """Identifies the storage, since two PersistentVolumes may name the same driver volume."""
+        """An ID of the underlying storage, which two PersistentVolumes may have in common."""
         handle = self.details.get("handle")
         return f"{self.details.get('driver', '')}^{handle}" if handle else self.identity
 
@@ -99,7 +105,7 @@ class MountedVolume:
 
 @runtime_checkable
 class Remote(Protocol):
-    """A plugin whose volumes can become unresponsive. They are checked before each start."""
+    """A plugin whose volumes can hang. The volumes are checked before each container start."""
 
     async def check(self, placed: MountedVolume) -> None:
         """Raise OSError if the volume does not respond."""
@@ -137,12 +143,13 @@ class Plugin(Protocol):
         ...
 
     async def tear_down(self, placed: MountedVolume, last: bool) -> None:
-        """Unmount a volume from its record. `last` means no other mount on this node uses it."""
+        """Unmount a volume. `last` is true if no other mount on this node uses the same storage."""
         ...
 
     async def expand(self, wanted: VolumeSpec, placed: MountedVolume) -> int | None:
-        """Grow the file system to the volume's capacity. Raises NotExpanded or OSError.
+        """Expand the file system to the volume's capacity. Raises NotExpanded or OSError.
 
-        Returns its size in bytes, or None if it has no size of its own, like a directory.
+        Return the new size in bytes, or None if the volume has no fixed size, such as a plain
+        directory.
         """
         ...

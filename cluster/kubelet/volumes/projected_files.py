@@ -17,7 +17,10 @@ def bring_up_to_date(
     objects: payload.Objects,
     allocatable: Mapping[str, str],
 ) -> None:
-    """Write a volume's files, readable by fsGroup. Raises a ConfigError naming what is missing."""
+    """Write a volume's files and make them readable by the fsGroup.
+
+    Raises ConfigError if a source is missing.
+    """
     os.makedirs(folder, exist_ok=True)
     # Files on disk are from an earlier release. A running container still uses that directory.
     if _is_sensitive(volume) and os.geteuid() == 0 and _is_empty_directory(folder):
@@ -36,7 +39,7 @@ def bring_up_to_date(
 
 
 def _is_sensitive(volume: Object) -> bool:
-    """Check whether the volume belongs in memory. As in Kubernetes, only ConfigMaps do not."""
+    """Whether the volume must be kept in memory. As in Kubernetes, all but ConfigMaps must be."""
     return payload.kind_of(volume) != "configMap"
 
 

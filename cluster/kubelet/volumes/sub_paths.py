@@ -82,9 +82,10 @@ def _clear(target: str) -> None:
 
 
 def bind(descriptor: int, target: str) -> None:
-    """Bind-mount a descriptor at `target`, unless the same file is mounted there.
+    """Bind-mount a descriptor at `target`, unless the same file is already mounted there.
 
-    An earlier container's mount may be stale, because a ConfigMap's files get replaced.
+    A mount that was made for an earlier container may be stale, because a ConfigMap update replaces
+    its files.
     """
     if mounting.is_mounted(target):
         if os.path.samestat(os.stat(target), os.fstat(descriptor)):

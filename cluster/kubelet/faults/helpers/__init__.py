@@ -1,4 +1,4 @@
-"""Processes that apply one kind of fault to one container, from outside the container.
+"""Helper processes that each apply one kind of fault to one container, from outside it.
 
 `serving` is their common main loop. They import only the standard library, `runtimes.helpers`,
 `actors.syscalls` and, for I/O faults, the FUSE bindings.

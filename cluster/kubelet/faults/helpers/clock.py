@@ -1,8 +1,8 @@
-"""Shifts the clocks of a container's processes: see `vdso`.
+"""Shifts the clocks of a container's processes by patching their vDSO (see `vdso`).
 
-Children inherit the patch, but a new program gets a new vDSO. The helper therefore traces the
-processes and patches each program before its first instruction. Commands of exec do not descend
-from them, and are found by a periodic scan.
+Child processes inherit the patch, but execve installs a new vDSO. The helper therefore traces the
+processes and patches each new program before its first instruction. Processes started by `kubectl
+exec` do not descend from the traced processes, so a periodic scan finds them.
 """
 
 from __future__ import annotations
@@ -68,7 +68,11 @@ class ShiftedClock(serving.Effect):
                 self._patched.pop(thread, None)
 
     def close(self) -> None:
-        """A process may fork until it is stopped, so repeat until no patched process is found."""
+        """Restore the clocks of all processes.
+
+        The scan repeats until no patched process is found, because a process may fork before it is
+        stopped.
+        """
         for _ in range(_RESTORE_ROUNDS):
             if not [pid for pid in self._processes() if self._restore(pid)]:
                 return
@@ -83,7 +87,10 @@ class ShiftedClock(serving.Effect):
         return False
 
     def _patch_new(self) -> list[str]:
-        """Return the causes of failures. The next scan tries those processes again."""
+        """Patch the processes that are not patched yet, and return the error messages.
+
+        The next scan retries the processes that failed.
+        """
         failures = []
         for pid in self._processes():
             try:
@@ -96,7 +103,7 @@ class ShiftedClock(serving.Effect):
         return failures
 
     def _patch(self, pid: int) -> None:
-        Vdso(pid, self._layout)  # A process that cannot be patched is not stopped again and again.
+        Vdso(pid, self._layout)  # Fail before stopping a process that cannot be patched.
         pointers = tracing.stop(pid)
         process = Vdso(pid, self._layout)
         if self._is_member(pid) and not any(map(process.is_inside_jump, pointers)):

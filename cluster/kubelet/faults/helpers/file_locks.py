@@ -1,4 +1,4 @@
-"""Takes the file locks of a FUSE client on the real files, so that they exclude other users too."""
+"""Forwards a FUSE client's file locks to the real files, so that other users also see them."""
 
 from __future__ import annotations
 
@@ -22,10 +22,14 @@ class _Holder(NamedTuple):
 
 
 class FileLocks:
-    """A POSIX lock belongs to a process, so each client process gets its own open file."""
+    """Holds file locks on behalf of FUSE clients.
+
+    A POSIX lock belongs to a process, so a separate file descriptor is opened for each client
+    process.
+    """
 
     def __init__(self, own_descriptors: int, is_interrupted: Callable[[], bool]) -> None:
-        """`own_descriptors` is the open directory /proc/self/fd."""
+        """Create the lock table. `own_descriptors` is an open descriptor of /proc/self/fd."""
         self._own_descriptors, self._is_interrupted = own_descriptors, is_interrupted
         self._holders: dict[tuple[int, int, int], _Holder] = {}
         self._lock = threading.Lock()
@@ -73,7 +77,11 @@ class FileLocks:
             return os.dup(file)
 
     def _retry(self, attempt: Callable[[], object], may_wait: bool) -> None:
-        """Poll, because a client that waits for a response cannot even be killed."""
+        """Try to take a lock, and poll until it is free if `may_wait` is set.
+
+        A blocking call is avoided because a FUSE client cannot be killed while it waits for a
+        response.
+        """
         while True:
             try:
                 attempt()

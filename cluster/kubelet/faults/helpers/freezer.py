@@ -1,4 +1,4 @@
-"""Freezes a container's cgroup. The record has the cgroup's directory under `freezer`."""
+"""Freezes a container's cgroup, whose directory is the `freezer` field of the helper's record."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ class Freezer(serving.Effect):
                 self._confirm()
 
     def _confirm(self) -> None:
-        """The kernel reports a cgroup as frozen only when every task has stopped."""
+        """Check whether the freeze is complete, and count the frozen processes if so.
+
+        The kernel reports a cgroup as frozen only when every task has stopped.
+        """
         state = self._read("freezer.state" if self._is_v1 else "cgroup.events")
         if {"FROZEN", "frozen 1"} & set(state):
             processes = len(self._read("cgroup.procs"))

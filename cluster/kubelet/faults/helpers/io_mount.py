@@ -1,6 +1,7 @@
-"""Covers a volume with a FUSE file system, in the mount namespace of one container.
+"""Mounts a FUSE file system over a volume, in the mount namespace of one container.
 
-The record has the `volume_path`, and a `subtype` that identifies the mount for a repair.
+The helper's record contains the `volume_path`, and a `subtype` by which an abandoned mount can be
+found and removed.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class FaultyVolume(serving.Effect):
                 self.observed[key][what] += count
 
     def close(self) -> None:
-        """Detach the mount. Files that are open keep it alive."""
+        """Detach the FUSE mount. It stays alive until its open files are closed."""
         with contextlib.suppress(OSError):  # The container may have exited.
             if self._mount is None:
                 self._detach_abandoned()
@@ -104,7 +105,7 @@ class FaultyVolume(serving.Effect):
 
 
 def _processes_using(target: Target, path: str) -> int:
-    """Count the container's processes that have an open file or their directory below a path."""
+    """Count the container's processes that have an open file or working directory below `path`."""
     namespace, count = os.stat("ns/mnt", dir_fd=target.proc), 0
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):

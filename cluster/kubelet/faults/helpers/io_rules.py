@@ -35,7 +35,10 @@ _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 
 
 def compile_glob(glob: str) -> re.Pattern[str]:
-    """Only `**` matches a slash. An empty glob matches everything. Raises re.error."""
+    """Compile a glob pattern to a regular expression. Raises re.error.
+
+    Only `**` matches a slash. An empty pattern matches everything.
+    """
 
     def translate(token: str) -> str:
         if len(token) > 2 and token.startswith("["):
@@ -57,7 +60,10 @@ def with_mistakes(data: bytes, mistake: Json) -> bytes:
 
 
 def with_attributes(status: dict[str, int], attributes: Json) -> dict[str, int]:
-    """`status` has the fields of `struct stat`, with times in nanoseconds."""
+    """Return a file's status with the given attributes overridden.
+
+    `status` has the fields of `struct stat`, with times in nanoseconds.
+    """
     changed = status | {f"st_{name}": attributes[name] for name in NUMBERS if name in attributes}
     for name in attributes.keys() & TIMES:
         time = attributes[name]
@@ -77,7 +83,7 @@ class _Rule:
 
 
 class IoRules:
-    """Paths are absolute within the volume."""
+    """The active I/O fault rules for a volume. Paths are absolute, with the volume as the root."""
 
     def __init__(self, volume_path: str) -> None:
         self._volume_path = volume_path
@@ -86,7 +92,10 @@ class IoRules:
         self._observed: dict[str, Counter[str]] = defaultdict(Counter)
 
     def replace(self, rules: dict[str, Json]) -> None:
-        """Operations that an ended rule is delaying continue at once."""
+        """Replace the active rules.
+
+        Operations that a removed rule is delaying resume immediately.
+        """
         old = self._rules
         self._rules = {key: old.get(key) or _Rule(key, each) for key, each in rules.items()}
         for key in old.keys() - rules.keys():

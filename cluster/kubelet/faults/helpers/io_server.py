@@ -1,8 +1,9 @@
-"""The process that serves an I/O fault's file system.
+"""The process that serves the FUSE file system of an I/O fault.
 
-The container sends it requests, so it has only the identity of the container's first process, and
-sees only the volume. Each message from the helper has all rules, and the response has the observed
-effects. After the helper has exited, files that are still open are served without faults.
+Its requests come from the container, so it runs with the identity of the container's first process
+and can see only the volume. Each message from the helper contains all rules, and each response
+contains the observed effects. After the helper has exited, files that are still open are served
+without faults.
 """
 
 from __future__ import annotations
@@ -27,12 +28,15 @@ _FILE_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETUID", "SETGID", "MK
 
 
 def run(target: Target, volume: int, device: int, proc: int, helper: socket.socket) -> NoReturn:
-    """Call this in a new process. `volume` is a detached mount, and `proc` the host's /proc."""
+    """Drop privileges and serve the FUSE file system. Call this in a newly forked process.
+
+    `volume` is a detached mount of the volume, and `proc` is the host's /proc.
+    """
     try:
         status = target.status()
         descriptors = os.open("self/fd", os.O_PATH | os.O_DIRECTORY, dir_fd=proc)
         linux.close_files_except(volume, device, descriptors, target.exited, helper.fileno())
-        os.dup2(1, 0)  # The kubelet takes the end of its socket for the exit of the helper.
+        os.dup2(1, 0)  # The kubelet treats EOF on its socket as the helper's exit.
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         logging.disable()  # The container must not be able to fill the kubelet's log.
         _confine(volume, status)

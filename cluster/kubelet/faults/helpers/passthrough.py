@@ -44,7 +44,7 @@ def _not_following(file: File) -> dict[str, Any]:
 
 
 class Passthrough:
-    """The operations that mfusepy calls. `info` is libfuse's `fuse_file_info`."""
+    """The FUSE operations that mfusepy calls. `info` is libfuse's `fuse_file_info`."""
 
     use_ns = True
 
@@ -59,7 +59,7 @@ class Passthrough:
         config.direct_io = config.use_ino = config.hard_remove = config.nullpath_ok = 1
 
     def _begin(self, method: str, file: File) -> str:
-        """Apply the rules, act as the calling user, and return the file's path."""
+        """Apply the fault rules, switch to the calling user's IDs, and return the file's path."""
         path = file if isinstance(file, str) else self._paths[file]
         self._rules.before(method, path)
         linux.set_file_owner(*mfusepy.fuse_get_context()[:2])
@@ -210,7 +210,7 @@ def _file(path: bytes, info: Any) -> File:
 
 
 class _Bindings(mfusepy.FUSE):  # type: ignore[misc]
-    """Passes on the arguments that mfusepy drops: open files, rename flags and UTIME_OMIT."""
+    """Extends mfusepy to pass on arguments it drops: file handles, rename flags and UTIME_OMIT."""
 
     operations: Passthrough
 

@@ -1,13 +1,13 @@
-"""The main loop of a fault helper.
+"""The main loop of a fault helper process.
 
-The only argument is the path of the helper's record, which describes the container. Standard input
-is a socket to the kubelet. Each request lists all active rules: one for each injection, so that
-overlapping faults share a helper. Reports have the effects that were observed since the last
-report; a response to a request also has `error`.
+The only argument is the path of the helper's record, a file that describes the container. Standard
+input is a socket to the kubelet. Each request lists all active rules, one per injection, so
+overlapping faults can share a helper. Each report contains the effects that were observed since the
+previous report. A response to a request also contains `error`.
 
 The helper undoes its fault and deletes its record when the kubelet closes the socket or the
-container exits. A record that outlives its helper therefore means that a repair is needed: the
-kubelet then starts a helper without rules.
+container exits. If a record exists without a helper, the fault was not undone, and the kubelet
+starts a helper with no rules to clean up.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ Rules = dict[str, Json]
 
 
 class Target:
-    """The container's first process. Raises ProcessLookupError if that has exited."""
+    """The container's first process. The constructor raises ProcessLookupError if it has exited."""
 
     def __init__(self, record: Json) -> None:
         self.record = record
@@ -62,7 +62,7 @@ class Target:
         return {name: value.split() for name, _, value in lines}
 
     def is_dying(self) -> bool:
-        """Check whether the container tries to exit. A fault must not keep it from doing so."""
+        """Whether the container is being killed or is exiting. A fault must not block its exit."""
         try:
             status, fields = self.status(), self.read("stat").rpartition(")")[2].split()
         except OSError:
@@ -72,7 +72,7 @@ class Target:
 
 
 class Effect:
-    """One kind of fault. Methods raise OSError with a message for the user."""
+    """The base class for one kind of fault. Methods raise OSError with a message for the user."""
 
     wake: int | None = None
     """A descriptor on which the effect waits, in `on_wake`."""
@@ -82,20 +82,22 @@ class Effect:
         self.observed: dict[str, dict[str, float]] = defaultdict(lambda: defaultdict(int))
         """The effects that were not reported yet, by rule."""
         self.warning = ""
-        """A limit of the fault on this container, for an event."""
+        """A warning about a limitation of the fault in this container, to be reported as an
+        event.
+        """
 
     def apply(self, rules: Rules) -> None:
-        """Make exactly these rules active."""
+        """Activate these rules and deactivate all others."""
         raise NotImplementedError
 
     def tick(self) -> None:
         """Update `observed`. Called periodically and before each change."""
 
     def on_wake(self) -> None:
-        """Handle input on `wake`."""
+        """Handle input on the file descriptor `wake`."""
 
     def close(self) -> None:
-        """Undo the fault, including what a killed helper has left."""
+        """Undo the fault, including any changes left behind by a helper that was killed."""
         raise NotImplementedError
 
 
@@ -174,7 +176,7 @@ class _Server:
         self._effect.warning = ""
 
     def _expire(self) -> None:
-        """End rules on time even if the kubelet hangs."""
+        """Remove expired rules, so that faults stop on time even if the kubelet hangs."""
         if (active := self._unexpired(self._rules)) != self._rules:
             self._rules = active
             self._effect.apply(active)

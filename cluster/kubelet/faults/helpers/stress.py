@@ -28,7 +28,10 @@ Report = Callable[[float], None]
 
 
 def _use_cpu(rule: Json, report: Report) -> NoReturn:
-    """Use `load` of each period, in CPU time: competition for the CPU does not lower the demand."""
+    """Burn CPU for the fraction `load` of each period.
+
+    The amount is measured in CPU time, so contention for the CPU does not reduce the demand.
+    """
     begun_s = time.process_time()
     while True:
         period_end_s = time.monotonic() + _PERIOD_S
@@ -49,7 +52,7 @@ def _use_memory(rule: Json, report: Report) -> NoReturn:
 
 
 class _Workers:
-    """The processes of one rule. Each writes its total into shared memory."""
+    """The worker processes of one stress rule. Each reports its total usage in shared memory."""
 
     def __init__(self, rule: Json) -> None:
         self.rule = rule
@@ -146,7 +149,7 @@ class Stress(serving.Effect):
 
 
 def _kill(pids: list[int]) -> None:
-    """Kill and reap workers. A frozen worker exits only after the thaw, so the wait is limited."""
+    """Kill and reap workers. The wait has a timeout, because a frozen worker cannot exit."""
     for pid in pids:
         os.kill(pid, signal.SIGKILL)
     deadline_s = time.monotonic() + _EXIT_TIMEOUT_S

@@ -35,7 +35,7 @@ def _ptrace(request: int, thread: int, data: int = 0) -> bool:
 def stop(pid: int) -> list[int]:
     """Trace and stop all threads of a process, and return their instruction pointers.
 
-    The threads continue when `events` is next consumed. Raises OSError.
+    The threads resume the next time that `events` is iterated. Raises OSError.
     """
     pointers: dict[int, int] = {}
     deadline_s = time.monotonic() + _STOP_TIMEOUT_S
@@ -52,7 +52,11 @@ def _interrupt(thread: int) -> bool:
 
 
 def _instruction_pointer(thread: int, deadline_s: float, is_refused: bool) -> int:
-    """An interrupted thread that sleeps in the kernel, or is frozen, counts as stopped."""
+    """Wait for an interrupted thread to stop, and return its instruction pointer.
+
+    A thread that is sleeping in the kernel or is frozen counts as stopped. Return 0 if the thread
+    has exited.
+    """
     with contextlib.suppress(FileNotFoundError, ProcessLookupError):
         while True:
             with open(f"/proc/{thread}/syscall", "rb") as file:

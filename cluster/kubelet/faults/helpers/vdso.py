@@ -58,7 +58,7 @@ _PT_LOAD = 1
 
 
 class Layout(NamedTuple):
-    """The vDSO of this kernel. Positions are relative to its start."""
+    """The layout of this kernel's vDSO. Offsets are relative to the start of the vDSO."""
 
     image: bytes
     jumps: dict[int, bytes]
@@ -98,7 +98,10 @@ def _mappings(process: int | str) -> dict[str, range]:
 
 
 class Vdso:
-    """The vDSO of another process, until that executes a new program. Methods raise OSError."""
+    """Accesses the vDSO of another process. Methods raise OSError.
+
+    The object becomes invalid when the process executes a new program.
+    """
 
     def __init__(self, pid: int, known: Layout) -> None:
         self._path, self._layout = f"/proc/{pid}/mem", known
@@ -114,11 +117,14 @@ class Vdso:
         return any(self._read(self._start + entry, _JUMP.size) == jump for entry, jump in jumps)
 
     def is_inside_jump(self, address: int) -> bool:
-        """A thread that continued at such an address would execute half of a new jump."""
+        """Whether an address is in the middle of a jump instruction that the patch would write.
+
+        A thread that resumed at such an address would execute half of the instruction.
+        """
         return any(0 < address - self._start - entry < _JUMP.size for entry in self._layout.jumps)
 
     def patch(self, offsets_ns: Sequence[int]) -> None:
-        """All threads of the process must be stopped."""
+        """Install the patch with these clock offsets. All threads must already be stopped."""
         self._write(self._tally, bytes(_TALLY.size))
         code = _CODE + _DATA.pack(self._tally, *offsets_ns)
         self._write(self._start + self._layout.code_at, code)
@@ -126,12 +132,12 @@ class Vdso:
             self._write(self._start + entry, jump)
 
     def restore(self) -> None:
-        """Remove the jumps. The replacements stay, because a thread may be executing them."""
+        """Remove the patch's jumps. The replacement code stays, as a thread may be executing it."""
         for entry in self._layout.jumps:
             self._write(self._start + entry, self._layout.image[entry : entry + _JUMP.size])
 
     def take_readings(self) -> tuple[int, set[str]]:
-        """Return the number of shifted readings since the last call, and their clocks."""
+        """Return how many shifted clock reads occurred since the last call, and on which clocks."""
         count, bits = _TALLY.unpack(self._read(self._tally, _TALLY.size))
         if count:
             self._write(self._tally, bytes(_TALLY.size))

@@ -16,7 +16,7 @@ _MESSAGE_SIZE_BYTES_MAX = 16 << 20
 
 
 class CriError(OSError):
-    """The container runtime returned an error or did not respond. `code` is gRPC's."""
+    """The container runtime returned an error or did not respond. `code` is the gRPC status."""
 
     def __init__(self, call: str, code: grpc.StatusCode, message: str) -> None:
         super().__init__(f"{call}: {message}")
@@ -56,8 +56,8 @@ class CriClient:
     ) -> Any:
         """Call a method of the ImageService.
 
-        A pull has no timeout: the runtime aborts a stalled pull, and a cancelled one would start
-        over.
+        Pulls have no timeout, because the runtime itself aborts a stalled pull and a cancelled pull
+        would have to start over.
         """
         return await self._call(IMAGES, name, request, timeout_s)
 

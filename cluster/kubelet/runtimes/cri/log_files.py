@@ -13,7 +13,7 @@ log = logging.getLogger(__name__)
 
 
 class LogFiles:
-    """Rotates PATH to PATH.1, and then calls `reopen(container_id)`."""
+    """Rotates container logs from PATH to PATH.1, and then calls `reopen(container_id)`."""
 
     def __init__(
         self, size_bytes_max: int, files_max: int, reopen: Callable[[str], Awaitable[None]]

@@ -1,4 +1,4 @@
-"""Converts between the kubelet's types and CRI messages. Pure."""
+"""Converts between the kubelet's types and CRI messages. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -52,14 +52,14 @@ def owned(node_folder: str, pod_uid: str = "") -> dict[str, str]:
 
 
 def takes_groups(settings: dict[str, Any]) -> bool:
-    """Whether containerd's config accepts cgroup paths. The systemd driver needs slices."""
+    """Whether containerd is configured to accept cgroup paths instead of systemd slices."""
     runtimes = (settings.get("containerd") or {}).get("runtimes") or {}
     options = [each.get("options") or {} for each in runtimes.values()]
     return bool(runtimes) and not any(each.get("SystemdCgroup") for each in options)
 
 
 def reads_cdi(settings: dict[str, Any]) -> bool:
-    """Whether the runtime resolves CDI names. Only containerd 1 needs `enable_cdi` for that."""
+    """Whether the runtime resolves CDI device names. containerd 1.x needs `enable_cdi` set."""
     if "containerd" not in settings:
         return True
     told = settings.get("enableCDI")
@@ -116,7 +116,7 @@ def namespaces(sandbox: PodSandbox, *, on_host: bool, target_id: str = "") -> An
 
 
 def _users(sandbox: PodSandbox) -> list[Any]:
-    """Return the user namespace's ID mappings, or none for the host's users."""
+    """Return the ID mappings of the pod's user namespace, or an empty list if it has none."""
     if not sandbox.first_user:
         return []
     return [pb.IDMapping(host_id=sandbox.first_user, container_id=0, length=LENGTH)]
@@ -172,7 +172,11 @@ def container_config(spec: ContainerSpec, image: Image, node_folder: str, *, on_
 
 
 def _security(spec: ContainerSpec, image: Image, node_folder: str, *, on_host: bool) -> Any:
-    """Build the security context. As upstream, it names the image's user: a group needs one."""
+    """Build a container's CRI security context.
+
+    If the pod sets no user, the image's user is passed explicitly, because the runtime rejects a
+    group without a user.
+    """
     sandbox = spec.sandbox or PodSandbox(spec.pod_uid)
     is_open = spec.privileged or spec.unmasked_proc
     security = pb.LinuxContainerSecurityContext(
@@ -231,7 +235,7 @@ def linux_resources(resources: Resources) -> Any:
 
 
 def with_swap(given: Any, limited_by: str, swap_bytes: int = 0) -> Any:
-    """Add the swap limit to the resources. `limited_by` is `swap.file_of_machine()`."""
+    """Add the swap limit to CRI resources. `limited_by` names the host's swap limit file."""
     if limited_by == swap.V2:
         given.unified[swap.V2] = str(swap_bytes)
     elif limited_by == swap.V1:
@@ -241,7 +245,7 @@ def with_swap(given: Any, limited_by: str, swap_bytes: int = 0) -> Any:
 
 
 def container(status: Any, pod_uid: str) -> Container:
-    """Convert a ContainerStatus."""
+    """Convert a CRI ContainerStatus to a `Container`."""
     running = status.state == pb.CONTAINER_RUNNING
     known = status.state != pb.CONTAINER_UNKNOWN
     code = status.exit_code if known else _UNKNOWN_EXIT_CODE
@@ -269,7 +273,7 @@ def _user(linux: Any) -> User:
 
 
 def signal_of(exit_code: int) -> int:
-    """Return the signal behind an exit code of 128 plus its number, or 0."""
+    """Return the signal number for an exit code of the form 128 + N, or 0 for other codes."""
     number = exit_code - 128
     return number if number in {int(each) for each in signal.Signals} else 0
 

@@ -12,7 +12,10 @@ from cluster.kubelet.runtimes.cri.client import CALL_TIMEOUT_S, RUNTIME, SANDBOX
 
 
 class Reaper:
-    """Cleans up the node in `data_dir`. Methods raise CriError if the runtime is down."""
+    """Stops and removes a node's containers through CRI.
+
+    Methods raise CriError if the runtime is down.
+    """
 
     def __init__(self, data_dir: str, endpoint: str) -> None:
         options = [("grpc.default_authority", "localhost")]

@@ -187,7 +187,10 @@ class CriRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_CONDITION_S)
 
     async def _end_with_sandboxes(self) -> None:
-        """Kill the containers of a dead sandbox, which would share nothing with new ones."""
+        """Kill the containers whose sandbox has died.
+
+        They would not share namespaces with the containers of the pod's next sandbox.
+        """
         running = {c.pod_uid for c in self._known.values() if c.running}
         if not running:
             return
@@ -278,7 +281,10 @@ class CriRuntime(ManagedRuntime):
     async def _ready_sandbox(
         self, sandbox: PodSandbox, found: Sequence[Any]
     ) -> _ExistingSandbox | None:
-        """Return the newest ready sandbox, which may come from a call that got no response."""
+        """Return the pod's newest ready sandbox, or None.
+
+        The sandbox may have been created by an earlier call whose response was lost.
+        """
         known = self._shared.get(sandbox.uid)
         self._sandboxes[sandbox.uid] |= {each.id for each in found}
         ready = [each for each in found if each.state == pb.SANDBOX_READY]
@@ -290,7 +296,7 @@ class CriRuntime(ManagedRuntime):
         return await self._shared_of(sandbox, newest.id, newest.metadata.attempt)
 
     async def _new_sandbox(self, sandbox: PodSandbox, found: Sequence[Any]) -> _ExistingSandbox:
-        """Create a sandbox to replace the stopped ones, whose containers are stopped too."""
+        """Stop the pod's old sandboxes and their containers, and create a new sandbox."""
         for each in found:
             await self._stop_sandbox(each.id)
         attempt = 1 + max((each.metadata.attempt for each in found), default=-1)
@@ -374,7 +380,10 @@ class CriRuntime(ManagedRuntime):
         return str(answer.container_id)
 
     def _settle_read_only(self, spec: ContainerSpec, config: Any) -> None:
-        """Set recursive read-only mounts as far as supported. Raises RuntimeFailure."""
+        """Enable recursive read-only mounts if the runtime handler supports them.
+
+        Raises RuntimeFailure if a mount requires them and they are unsupported.
+        """
         handler = spec.sandbox.runtime_handler if spec.sandbox is not None else ""
         can = self.mounts_read_only_below(handler)
         wanted = {mount.target: mount.recursive for mount in spec.mounts if mount.recursive}
@@ -385,7 +394,10 @@ class CriRuntime(ManagedRuntime):
             mount.recursive_read_only = can and mount.container_path in wanted
 
     async def _drop_created(self, spec: ContainerSpec) -> None:
-        """Remove a container from a call that got no response, since it holds the name."""
+        """Remove a container that was created by a call whose response was lost.
+
+        The container would otherwise block the reuse of its name.
+        """
         with contextlib.suppress(CriError):
             for each in await self._list_containers():
                 same = each.labels[messages.POD_UID] == spec.pod_uid
@@ -485,6 +497,6 @@ class CriRuntime(ManagedRuntime):
 
 
 def _streams(wanted: StreamOptions) -> dict[str, bool]:
-    """Select the streams. The runtime rejects a separate stderr with a terminal."""
+    """Return the streams to request. With a terminal, the runtime rejects a separate stderr."""
     error = wanted.stderr and not wanted.tty
     return {"stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": error}

@@ -32,7 +32,7 @@ _KUBELET_PREFIXES = (
 
 
 class _LenientChannel:
-    """A link on which acknowledgements may fail."""
+    """A connection wrapper that ignores errors when it writes flow control acknowledgements."""
 
     def __init__(self, link: Link) -> None:
         self._link = link
@@ -145,7 +145,7 @@ class RemoteCommand:
         self._resizing: asyncio.Task[None] | None = None
 
     def resize(self, columns: int, rows: int) -> None:
-        """Send the terminal size. Only the latest size is sent."""
+        """Send the terminal size. If several changes are pending, only the latest is sent."""
         self._size = (columns, rows)
         if self._sizes is not None and (self._resizing is None or self._resizing.done()):
             self._resizing = self._tasks.run("resize", self._send_sizes(self._sizes))
@@ -157,7 +157,10 @@ class RemoteCommand:
                 await stream.write(json.dumps({"Width": columns, "Height": rows}).encode() + b"\n")
 
     async def wait(self) -> int:
-        """Return the exit code. Raises RuntimeFailure if it failed to run or reported none."""
+        """Wait for the command to exit, and return its exit code.
+
+        Raises RuntimeFailure if the command could not run or the runtime reported no exit code.
+        """
         text = b""
         while len(text) < _STATUS_SIZE_BYTES_MAX and (data := await self._status.read()):
             text += data

@@ -37,7 +37,7 @@ class EngineError(OSError):
 
 
 class Engine:
-    """The client. `endpoint` is unix:///PATH or a path."""
+    """A client for the Docker Engine API. `endpoint` is a socket path or a unix:// URL."""
 
     def __init__(self, endpoint: str) -> None:
         self.path = endpoint.removeprefix("unix://")

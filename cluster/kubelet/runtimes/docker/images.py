@@ -18,7 +18,7 @@ from cluster.kubelet.runtimes.images import Credentials, Image, PullFailed
 
 class DockerImages:
     def __init__(self, engine: Engine, data_dir: str, pinned: str = "") -> None:
-        """`pinned` names an image that is kept even if no container uses it."""
+        """Create the service. `pinned` names an image that is kept even if no container uses it."""
         self._engine, self._pinned = engine, pinned
         self._pulled = _PullRecords(os.path.join(data_dir, "pulled-images.json"))
 
@@ -58,7 +58,7 @@ class DockerImages:
         return [self._marked(messages.image(each)) for each in found]
 
     def _marked(self, image: Image) -> Image:
-        """Pin an image unless this node pulled it and no user has added a name to it."""
+        """Mark an image as pinned, unless this node pulled it and no user has tagged it since."""
         names = {*image.tags, *image.digests}
         is_own = image.id in self._pulled and names <= self._pulled.names(image.id)
         return replace(image, pinned=self._pinned in names or not is_own)
@@ -102,7 +102,7 @@ class _PullRecords:
 
 
 def tagged(reference: str) -> str:
-    """Add `latest` to a bare name, for which the daemon would pull all tags."""
+    """Add the tag `latest` to an untagged name, because Docker would otherwise pull all tags."""
     last = reference.rpartition("/")[2]
     return reference if "@" in reference or ":" in last else f"{reference}:latest"
 

@@ -17,7 +17,7 @@ _LAST_SIZE_BYTES = 64 * 1024
 
 
 class LogCopy:
-    """Writes to PATH, and rotates it to PATH.1."""
+    """Copies a container's output to a log file, and rotates the file from PATH to PATH.1."""
 
     def __init__(self, engine: Engine, size_bytes_max: int, files_max: int) -> None:
         self._engine = engine
@@ -51,7 +51,7 @@ class LogCopy:
 
 
 async def _lines(output: OutputReader, *, tty: bool) -> AsyncIterator[tuple[bytes, bytes]]:
-    """Yield (stream, timestamp and text). A partial line has no line feed."""
+    """Yield each log line as (stream name, timestamped text). Partial lines lack a newline."""
     if not tty:
         while (frame := await output.frame()) is not None:
             yield b"stderr" if frame[0] == STDERR else b"stdout", frame[1]

@@ -1,4 +1,4 @@
-"""Converts between the kubelet's types and the Engine API's JSON. Pure."""
+"""Converts between the kubelet's types and the Engine API's JSON. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ def limits(resources: Resources) -> Object:
 
 
 def container(found: Object) -> Container:
-    """Convert the result of a container `inspect`."""
+    """Convert Docker's container inspect response to a `Container`."""
     labels, state = found["Config"]["Labels"], found["State"]
     running = bool(state["Running"])
     code = int(state["ExitCode"])
@@ -219,7 +219,7 @@ def usage(stats: Object) -> Usage:
 
 
 def image(found: Object) -> Image:
-    """Convert the result of an image `inspect` or list."""
+    """Convert an image from Docker's inspect or list response to an `Image`."""
     user = str((found.get("Config") or {}).get("User") or "").partition(":")[0]
     return Image(
         id=found["Id"],

@@ -14,7 +14,7 @@ from cluster.kubelet.runtimes.docker.messages import SANDBOX
 
 
 class Reaper:
-    """Cleans up the node in `data_dir`. Methods raise OSError if the daemon is down."""
+    """Stops and removes a node's Docker containers. Methods raise OSError if the daemon is down."""
 
     def __init__(self, data_dir: str, endpoint: str) -> None:
         self._endpoint = endpoint

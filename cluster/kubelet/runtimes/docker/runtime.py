@@ -52,7 +52,7 @@ _TIMED_OUT_CODE = -1
 
 
 class DockerRuntime(ManagedRuntime):
-    """Implements `base.Runtime`."""
+    """The `base.Runtime` implementation that runs containers through a Docker daemon."""
 
     name, warning = "docker", ""
     strict_groups = False
@@ -132,7 +132,7 @@ class DockerRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_RETRY_S)
 
     async def _look(self) -> None:
-        """Relist periodically, to check the daemon and find changes that had no event."""
+        """List containers periodically, to check the daemon's health and catch missed events."""
         while True:
             try:
                 states = {each["Id"]: each["State"] for each in await self._list()}
@@ -146,7 +146,10 @@ class DockerRuntime(ManagedRuntime):
             await self._seams.clock.sleep(_LOOK_S)
 
     async def _end_with_sandboxes(self, states: Mapping[str, str]) -> None:
-        """Kill the containers of a dead sandbox, which would share nothing with new ones."""
+        """Kill the containers whose sandbox has died.
+
+        They would not share namespaces with the containers of the pod's next sandbox.
+        """
         for container_id, container in list(self._known.items()):
             sandbox = self._sandboxes.get(container.pod_uid, "")
             if container.running and states.get(sandbox) != "running":

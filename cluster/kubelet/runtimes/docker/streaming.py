@@ -64,7 +64,10 @@ class _Input:
 
 
 class HijackedStreams:
-    """The streams of an exec or attach. `ended` returns the exit code after all output was read."""
+    """The streams of a Docker exec or attach session.
+
+    `ended` returns the exit code after all output has been read.
+    """
 
     def __init__(self, link: Link, wanted: StreamOptions, resize: Resize, ended: Ended) -> None:
         self._link, self._output = link, OutputReader(link.read)

@@ -32,7 +32,7 @@ def message(kind: int, payload: bytes = b"") -> bytes:
 
 
 class Messages:
-    """Splits a byte stream into messages. Raises ValueError for one that is too large."""
+    """Splits a byte stream into messages. An oversized message raises ValueError."""
 
     def __init__(self) -> None:
         self._held = bytearray()
@@ -141,7 +141,7 @@ class Attachments:
 
     @property
     def timed(self) -> bool:
-        """Whether a client may soon have to be dropped."""
+        """Whether any client is subject to the inactivity timeout."""
         return any(c.pending or c.leaves for c in self._clients.values())
 
     def _accept(self, _events: int) -> None:
@@ -227,7 +227,9 @@ class Attachments:
         self._watch(client)
 
     def drop_silent(self) -> None:
-        """Drop the clients that have stalled, or that are leaving and have gone quiet."""
+        """Disconnect the clients that have stopped reading, or are idle after closing their
+        input.
+        """
         now_s = time.monotonic()
         for client in list(self._clients.values()):
             if (client.pending or client.leaves) and now_s - client.moved_s > _SILENT_S:

@@ -1,6 +1,6 @@
-"""Applies `process` of `config.json` and executes the program, for the built-in executor.
+"""Applies the `process` section of `config.json` and executes the container's program.
 
-The same steps serve a container's first process and commands of exec.
+The built-in executor uses these steps both for a container's first process and for exec commands.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ NOT_FOUND = "executable file not found"
 
 
 class HostHandles(NamedTuple):
-    """What a process needs from the host after it has entered the container's root."""
+    """The host resources that a process still needs after it has entered the container's root."""
 
     cgroups: list[int]
     user_namespace: int | None
@@ -39,7 +39,10 @@ class HostHandles(NamedTuple):
 
 
 def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
-    """Call this in the host's root. Children inherit the OOM score that is set here."""
+    """Open the host resources that container setup needs, and set the OOM score adjustment.
+
+    Call this before entering the container's root. Child processes inherit the adjustment.
+    """
     with (
         contextlib.suppress(PermissionError),
         open("/proc/self/oom_score_adj", "w", encoding="utf-8") as file,
@@ -51,7 +54,7 @@ def open_handles(bundle: Bundle, user_namespace: int | None) -> HostHandles:
 
 
 def _may_set_groups() -> bool:
-    """A user namespace that was created without privileges forbids setgroups."""
+    """Whether setgroups is allowed. It is denied in a user namespace created without privileges."""
     try:
         with open("/proc/self/setgroups", "rb") as file:
             return file.read() != b"deny\n"
@@ -62,17 +65,17 @@ def _may_set_groups() -> bool:
 def seal() -> None:
     """Protect this process and its children from the container, before entering it.
 
-    Only CAP_SYS_PTRACE gives access to a process that is not dumpable. Without importers, Python
-    cannot load a module from the container's files.
+    The process is made non-dumpable, so that accessing it requires CAP_SYS_PTRACE. Python's
+    importers are removed, so that no module can be loaded from the container's files.
     """
     linux.prctl(linux.PR_SET_DUMPABLE, 0)
     sys.meta_path.clear()
 
 
 def take_streams(root: int, bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> int:
-    """Set up standard input and output. Return the master of a terminal, or -1.
+    """Set up the standard streams, and return the terminal's master descriptor, or -1 if none.
 
-    The streams belong to the container's user, who can therefore open /dev/stdout.
+    The streams are owned by the container's user, who can therefore open /dev/stdout.
     """
     owner = mapped_users.host_id(
         bundle.config["linux"].get("uidMappings", ()), process["user"]["uid"]
@@ -118,7 +121,7 @@ def _change_directory(bundle: Bundle, cwd: str) -> None:
 def drop_privileges(
     bundle: Bundle, process: Json, host: HostHandles, report: socket.socket | None
 ) -> None:
-    """Join the cgroups, close every handle of the host, and become the container's user."""
+    """Join the cgroups, close all host file descriptors, and switch to the container's user."""
     for limit in process["rlimits"]:
         resource.setrlimit(getattr(resource, limit["type"]), (limit["soft"], limit["hard"]))
     if profile := process.get("apparmorProfile"):
@@ -176,7 +179,7 @@ def _change_user(process: Json, may_set_groups: bool) -> None:
 
 
 def _find_executable(name: str, search_path: str) -> str:
-    """Look a program up as runc does, with the same error messages."""
+    """Find an executable in the search path as runc does, with the same error messages."""
     if "/" in name:
         if problem := _why_not_executable(name):
             raise OSError(f'exec: "{name}": {problem}')

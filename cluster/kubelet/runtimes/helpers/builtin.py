@@ -1,7 +1,7 @@
-"""The built-in executor: runs an OCI bundle without any installed program.
+"""The built-in executor, which runs an OCI bundle without an installed OCI runtime.
 
 It implements the part of the OCI runtime specification that the kubelet's bundles use. `start` and
-`execute` change the namespaces of the calling process, which must exist for that purpose only.
+`execute` change the namespaces of the calling process, so call them only in a dedicated process.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def _fork(
 
 
 def _follow(link: socket.socket, on_mounted: Callable[[], None]) -> int | None:
-    """Handle the child's messages. Return the master of its terminal, if it has one."""
+    """Handle the child's setup messages, and return its terminal's master descriptor, if any."""
     master = None
     while True:
         message, descriptors, _, _ = socket.recv_fds(link, _MESSAGE_BYTES_MAX, 1)
@@ -171,7 +171,10 @@ def _take_streams(
 
 
 def _pause(bundle: Bundle, host: HostHandles) -> NoReturn:
-    """Be PID 1 of a pod's shared PID namespace: reap orphans, with no files and no privileges."""
+    """Act as the pause process: PID 1 of a pod's shared PID namespace.
+
+    The process only reaps orphans, and has no privileges and an empty root file system.
+    """
     linux.rename_process(bundle.config["process"]["args"][0])
     empty = linux.new_mount("tmpfs", linux.MS_RDONLY)
     with paths.directory(bundle.config["root"]["path"]) as root:

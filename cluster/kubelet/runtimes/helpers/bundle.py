@@ -28,7 +28,7 @@ class Bundle(NamedTuple):
 
     @property
     def namespaces(self) -> dict[str, str]:
-        """The path to join by namespace type; "" for a new namespace."""
+        """The path of the namespace to join for each namespace type, or "" to create a new one."""
         listed = self.config["linux"]["namespaces"]
         return {each["type"]: each.get("path", "") for each in listed}
 
@@ -42,7 +42,7 @@ class Bundle(NamedTuple):
 
     @property
     def is_tracked_by_mounts(self) -> bool:
-        """Whether only the mount namespace identifies the container's processes."""
+        """Whether the container's processes can be identified only by their mount namespace."""
         return bool(self.namespaces.get("pid")) and not self.cgroup
 
 
@@ -66,7 +66,7 @@ def read(folder: str, name: str) -> Json:
 
 
 def write_json(path: str, value: Any) -> None:
-    """Replace a small file in one step. Several processes may write the same file at once."""
+    """Write a small JSON file atomically. Several processes may write it concurrently."""
     temporary = f"{path}.{os.getpid()}"
     with open(temporary, "w", encoding="utf-8") as file:
         file.write(json.dumps(value))  # Unlike `dump`, this uses the encoder in C.

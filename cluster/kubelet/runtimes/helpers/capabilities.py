@@ -53,7 +53,7 @@ def available() -> frozenset[str]:
 
 
 def limit_bounding_set(mask: int) -> None:
-    """Drop all other capabilities for this process and its descendants."""
+    """Drop all capabilities outside `mask` from the bounding set of this process."""
     for number in range(64):
         if not mask >> number & 1:
             try:

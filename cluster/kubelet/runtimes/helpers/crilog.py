@@ -13,7 +13,7 @@ PART_SIZE_BYTES_MAX = 16 * 1024
 
 
 class LogFile:
-    """One log for both streams of a container: `path`, the older `path.1`, and so on."""
+    """A container's log file, shared by stdout and stderr, and rotated to `path.1` and so on."""
 
     def __init__(self, path: str, size_bytes_max: int, files_max: int) -> None:
         self._path = path
@@ -31,7 +31,11 @@ class LogFile:
         self._size = os.fstat(self._fd).st_size
 
     def write(self, data: bytes) -> None:
-        """Append data. On a full disk it is counted as lost, so that the container continues."""
+        """Append data to the log.
+
+        If the disk is full, the data is dropped and counted as lost, so that the container keeps
+        running.
+        """
         if self._size and self._size + len(data) > self._size_bytes_max:
             self._rotate()
         try:

@@ -1,6 +1,6 @@
-"""Runs exec probes and hooks for a kubelet of a release that wrote no bundles.
+"""Runs exec probes and hooks on behalf of an older kubelet that predates OCI bundles.
 
-Between the installation of a new version and `raykube upgrade`, that kubelet keeps running and
+After a new version is installed, the older kubelet keeps running until `raykube upgrade`, and
 starts this module by name. Without it, liveness probes would fail and restart healthy containers.
 """
 
@@ -13,7 +13,10 @@ from cluster.kubelet.runtimes.helpers import legacy, linux, session
 
 
 def main(folder: str, command: list[str]) -> None:
-    """Exit with the command's code. Its output goes to standard output; SIGTERM kills it."""
+    """Run a command in a container, and exit with its exit code.
+
+    The command's output goes to stdout, and SIGTERM kills the command.
+    """
     linux.close_files_except()
     cancelled, cancel = os.pipe()
     signal.signal(signal.SIGTERM, lambda *_: os.write(cancel, b"c"))

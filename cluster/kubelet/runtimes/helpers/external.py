@@ -52,7 +52,10 @@ def execute(bundle: Bundle, process: Json, pipes: Sequence[int | None]) -> Start
 
 
 def send_signal(bundle: Bundle, number: int) -> bool:
-    """Signal the first process. In a sandboxed runtime it is not a process of the host."""
+    """Signal the container's first process through the OCI runtime.
+
+    With a sandboxed runtime, that process is not visible on the host.
+    """
     return _control(bundle.folder, bundle.record, "kill", bundle.record["id"], str(int(number)))
 
 
@@ -80,7 +83,10 @@ def _control(folder: str, record: Json, *words: str) -> bool:
 def _detach(
     bundle: Bundle, words: list[str], name: str, pipes: Sequence[int | None], has_terminal: bool
 ) -> StartedProcess:
-    """Call the runtime. Its temporary files in the bundle begin with `name`."""
+    """Run an OCI runtime command that starts a detached process.
+
+    The names of its temporary files in the bundle begin with `name`.
+    """
     os.chdir(bundle.folder)  # The socket's absolute path could exceed the limit for addresses.
     log, pid_file = (os.path.join(bundle.folder, f"{name}.{end}") for end in ("log", "pid"))
     console = f"{name}.sock"

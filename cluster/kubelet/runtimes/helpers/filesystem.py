@@ -45,7 +45,10 @@ _REPLACEABLE_IN_PROC = (
 
 
 def detach_all(config: Json) -> list[int]:
-    """Create all mounts, detached. No source is looked up after the first mount is attached."""
+    """Create all of a container's mounts as detached mounts.
+
+    This resolves every mount source before the first mount is attached.
+    """
     trees = []
     for mount in config["mounts"]:
         with _explained(mount):
@@ -122,9 +125,10 @@ def _apply_bind_options(tree: int, mount: Json) -> None:
 
 
 def _populate_dev(root: int, dev: int) -> None:
-    """Create the standard devices, each as a mount of its own so that `nodev` does not apply.
+    """Create the standard devices, each as a separate mount so that `nodev` does not apply.
 
-    They are new nodes where possible: root in the container could chmod the host's nodes.
+    New device nodes are created where possible, because root in the container could chmod the
+    host's nodes if they were bind-mounted.
     """
     for name, numbers in _DEVICES.items():
         try:
@@ -191,7 +195,7 @@ def pivot(root: int) -> None:
 
 
 def link_mounts(folder: str, config: Json) -> None:
-    """Without a mount namespace, mirror the volumes as links below `folder`/mounts."""
+    """Expose volumes as symlinks below `folder`/mounts, for a container with no mount namespace."""
     top = os.path.join(folder, "mounts")
     os.makedirs(top, exist_ok=True)
     for mount in config["mounts"]:

@@ -40,7 +40,7 @@ class Runner:
         theirs.close()
 
     def run(self, container_pid: int) -> None:
-        """Raises OSError if a hook fails."""
+        """Run the hooks on the host and wait for them. Raises OSError if a hook fails."""
         if not self._pid:
             return
         self._link.send(str(container_pid).encode())
@@ -51,7 +51,7 @@ class Runner:
 
 
 def run_in_container(bundle: Bundle, drop_privileges: Callable[[], None]) -> None:
-    """Run the `startContainer` hooks. They are programs of the image, so they get no privileges."""
+    """Run the `startContainer` hooks without privileges, because they come from the image."""
     for hook in _listed(bundle, [IN_CONTAINER]):
         _run(hook, _state(bundle, "created", os.getpid()), drop_privileges)
 

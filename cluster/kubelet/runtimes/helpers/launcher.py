@@ -1,8 +1,8 @@
-"""Forks the shims and exec sessions of a node, so that none of them has to start Python.
+"""Forks a node's shims and exec sessions, which avoids starting a Python interpreter for each.
 
-Standard input is a SOCK_SEQPACKET socket of the kubelet. A packet has a container's directory and
-a socket for the response. For exec it also has a file with the request. The launcher exits when the
-kubelet closes its socket.
+Standard input is a SOCK_SEQPACKET socket connected to the kubelet. Each packet contains a
+container's directory and a socket for the response. An exec packet also contains a file with the
+request. The launcher exits when the kubelet closes its socket.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ def main() -> None:
 
 
 def _reset_signals() -> None:
-    """Containers would inherit ignored and blocked signals. Children are reaped automatically."""
+    """Reset ignored and blocked signals, which containers would otherwise inherit.
+
+    SIGCHLD stays ignored, so that the launcher's children are reaped automatically.
+    """
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD}:
         signal.signal(number, signal.SIG_DFL)
     # A handler, unlike SIG_IGN, is reset by exec.
@@ -55,7 +58,7 @@ def _reset_signals() -> None:
 
 
 def _serve(folder: str, descriptors: list[int]) -> None:
-    """Become a shim or a session. Never returns."""
+    """Run as a container shim or an exec session in a forked child. This never returns."""
     try:
         for descriptor in descriptors:
             os.set_inheritable(descriptor, False)
@@ -76,10 +79,10 @@ def _serve(folder: str, descriptors: list[int]) -> None:
 
 
 def _restart_from_read_only_mount() -> None:
-    """Execute Python again through a read-only mount. Returns only where that is impossible.
+    """Re-execute Python from a read-only mount. This returns only if that is impossible.
 
-    A container whose command is /proc/self/exe gets the helper's executable, and root in the
-    container could then modify that file of the host (CVE-2019-5736).
+    A container whose command is /proc/self/exe runs the helper's executable. Without the read-only
+    mount, root in the container could then modify that host file (CVE-2019-5736).
     """
     executable = os.readlink("/proc/self/exe")
     ours, theirs = socket.socketpair()

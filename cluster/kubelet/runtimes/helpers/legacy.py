@@ -1,4 +1,4 @@
-"""Converts running containers of releases that wrote no bundles, so that exec works in them.
+"""Migrates running containers from releases that predate OCI bundles, so that exec works.
 
 The shim of such a container is inside its PID namespace, and the shim's first child is the
 container's program. Its `spec.json` describes the whole container.
@@ -39,7 +39,10 @@ def migrate(folder: str) -> None:
 
 
 def _user(folder: str, old: Json) -> Json:
-    """Prefer the recorded user: a volume may have replaced the image's /etc/passwd."""
+    """Return the user of a container from an older release.
+
+    The recorded user is preferred, because a volume may have replaced the image's /etc/passwd.
+    """
     try:
         found = bundle.read(folder, "user.json")
         uid, gid, groups = found["uid"], found["gid"], found["groups"]

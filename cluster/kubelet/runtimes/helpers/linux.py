@@ -51,7 +51,7 @@ def unshare(flags: int) -> None:
 def new_user_namespace(uid: int, gid: int, flags: int = 0) -> None:
     """Enter a new user namespace in which this process's user is mapped to `uid` and `gid`.
 
-    `flags` selects further namespaces, in which the process has all capabilities.
+    `flags` selects additional namespaces to create. The process has all capabilities in them.
     """
     own_uid, own_gid = os.geteuid(), os.getegid()
     unshare(CLONE_NEWUSER | flags)
@@ -106,7 +106,10 @@ def unmount(target: str, flags: int = 0) -> None:
 
 
 def path_of(descriptor: int) -> str:
-    """Name an open file for system calls that only take paths. The host's /proc must be visible."""
+    """Return the /proc path of an open descriptor, for system calls that accept only paths.
+
+    The host's /proc must be visible.
+    """
     return f"/proc/self/fd/{descriptor}"
 
 
@@ -121,7 +124,10 @@ def clone_mount(source: str) -> int:
 
 
 def new_mount(kind: str, flags: int = 0, options: Iterable[str] = ()) -> int:
-    """Return a detached mount of a new file system. `flags`: MS_RDONLY to MS_NOEXEC."""
+    """Return a detached mount of a new file system.
+
+    `flags` may combine MS_RDONLY, MS_NOSUID, MS_NODEV and MS_NOEXEC.
+    """
     context: int = _libc.syscall(ctypes.c_long(_FSOPEN), os.fsencode(kind), ctypes.c_uint(1))
     _check(0 if context >= 0 else -1, f"fsopen {kind}")
     try:
@@ -165,9 +171,9 @@ def restrict(tree: int, attribute: int) -> None:
 
 
 def map_owners(tree: int, users: int) -> None:
-    """ID-map a detached mount to a user namespace. Both arguments are descriptors.
+    """ID-map a detached mount to a user namespace. Both arguments are file descriptors.
 
-    This needs Linux 5.12, or 5.19 below an overlay.
+    This requires Linux 5.12, or Linux 5.19 if the mount is used as an overlayfs layer.
     """
     attributes = (ctypes.c_uint64 * 4)(_ATTR_IDMAP, 0, 0, users)
     result = _libc.syscall(
@@ -208,7 +214,10 @@ def set_capabilities(mask: int) -> None:
 
 
 def new_session_keyring() -> None:
-    """Stop sharing the kubelet's keys. Kernels without keyrings have nothing to share."""
+    """Join a new session keyring, so that the kubelet's keys are no longer shared.
+
+    Errors are ignored, because the kernel may not support keyrings.
+    """
     number = {"x86_64": 250, "aarch64": 219}[os.uname().machine]
     _libc.syscall(ctypes.c_long(number), _KEYCTL_JOIN_SESSION_KEYRING, None)
 

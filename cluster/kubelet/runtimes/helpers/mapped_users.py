@@ -53,7 +53,7 @@ def _hold(link: socket.socket) -> None:
 
 
 def host_id(mappings: Mappings, container_id: int) -> int:
-    """Translate an ID of the container. An unmapped ID is returned unchanged."""
+    """Translate a container UID or GID to the host ID. An unmapped ID is returned unchanged."""
     for each in mappings:
         if 0 <= container_id - each["containerID"] < each["size"]:
             return each["hostID"] + container_id - each["containerID"]
@@ -61,6 +61,6 @@ def host_id(mappings: Mappings, container_id: int) -> int:
 
 
 def create_files_as(owner: int) -> None:
-    """Let new files belong to this user and group of the host, and keep all capabilities."""
+    """Use `owner` as the host UID and GID of new files, without dropping any capabilities."""
     linux.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP if owner else 0)
     linux.set_file_owner(owner, owner)

@@ -1,7 +1,7 @@
-"""Resolves paths from pods and images inside a container's root, by file descriptor.
+"""Safely resolves untrusted paths inside a container's root, using file descriptors.
 
-The kernel never follows a link here. Each link is read as text and resolved against the root, so
-neither `..`, an absolute link nor a magic link of /proc can lead outside.
+The kernel is never asked to follow a symlink. Each link is read as text and resolved against the
+root, so `..`, absolute links and the magic links in /proc cannot escape it.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def directory(path: str) -> Iterator[int]:
 
 
 def reopen(root: int, found: ResolvedPath, flags: int) -> int:
-    """Open a resolved file for I/O. This needs no /proc, which a container could have replaced."""
+    """Open a resolved file for I/O, without using /proc, which a container could have replaced."""
     parent, name = os.path.split(found.path)
     with resolve(root, parent) as above:
         flags |= os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
@@ -108,7 +108,7 @@ def reopen(root: int, found: ResolvedPath, flags: int) -> int:
 
 
 def read_text(root: int, path: str, size_bytes_max: int) -> str:
-    """Read a regular file. Return "" if the path is missing or is anything else."""
+    """Read a regular file. Return "" if the path is missing or is not a regular file."""
     with contextlib.suppress(OSError), resolve(root, path) as found:
         status = os.fstat(found.descriptor)
         if stat.S_ISREG(status.st_mode) and status.st_size:  # Files in /proc have no size.

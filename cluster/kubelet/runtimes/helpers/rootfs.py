@@ -1,4 +1,4 @@
-"""Mounts what a bundle refers to: its root file system, and volumes that need preparation.
+"""Mounts a bundle's root file system and any volumes that need preparation.
 
 This runs in a mount namespace that exists only until the executor has started the container, so
 nothing appears in the host's mount table. Every path here is chosen by the kubelet, not by a pod.
@@ -51,7 +51,7 @@ def prepare(bundle: Bundle) -> None:
 
 
 def _enter_user_namespace(bundle: Bundle) -> None:
-    """Become root in a new user namespace, or in that of the container to be debugged."""
+    """Become root in a new user namespace, or in the target's for an ephemeral container."""
     if target := bundle.namespaces.get("pid"):
         linux.enter_owner_of(target)
     else:
@@ -94,9 +94,9 @@ def _overlay(lower: str, layer: str, target: str, record: Json) -> None:
 
 
 def _mount_host_system(system: Json, record: Json) -> None:
-    """Build a root from the host's system directories: see `runtimes.host_system`.
+    """Build a root file system from the host's system directories (see `runtimes.host_system`).
 
-    Whiteouts in the upper layers hide private files, so the container cannot uncover them.
+    Private files are hidden by overlayfs whiteouts, which the container cannot undo.
     """
     os.makedirs("bare", exist_ok=True)
     _overlay("bare", "root", ROOTFS, record)
@@ -126,7 +126,10 @@ def _mirror(directory: str) -> None:
 
 
 def _check_propagation(path: str, propagation: str) -> None:
-    """Raise containerd's error if the host's mount cannot propagate as the volume requires."""
+    """Raise an error if the host's mount does not support the volume's mount propagation.
+
+    The message is the same as containerd's.
+    """
     if propagation == "None":
         return
     point, groups = _mount_of(os.path.realpath(path))

@@ -136,7 +136,7 @@ def _bits(mask: int) -> list[int]:
 
 
 def _masked(call: str, mask: int, value: int) -> dict[str, Any]:
-    """Refuse a call whose first argument has `value` in the bits of `mask`."""
+    """Return a seccomp rule that denies a system call if `first argument & mask == value`."""
     argument = {"index": 0, "value": mask, "valueTwo": value, "op": "SCMP_CMP_MASKED_EQ"}
     return {"names": [call], "action": "SCMP_ACT_ERRNO", "args": [argument]}
 
@@ -177,7 +177,11 @@ def _clone(number: int) -> list[Instruction]:
 
 
 def _personality(number: int) -> list[Instruction]:
-    """Allow only safe personalities. This comes last because it loads another word."""
+    """Allow `personality` only with safe values.
+
+    This check must come last in the filter, because it replaces the system call number in the
+    accumulator with the argument.
+    """
     checks = [
         step
         for value in _PERSONALITIES
@@ -188,9 +192,10 @@ def _personality(number: int) -> list[Instruction]:
 
 
 def unknown_calls(last: int, machine: str) -> bytes:
-    """Return a filter that fails calls newer than `last` with ENOSYS.
+    """Return a filter that makes system calls numbered above `last` fail with ENOSYS.
 
-    It precedes a default-deny filter, so that programs fall back instead of failing.
+    It is combined with a default-deny filter, so that programs fall back to older system calls
+    instead of failing.
     """
     architecture, _ = _ARCHITECTURES[machine]
     return packed(
@@ -211,7 +216,7 @@ def packed(program: list[Instruction]) -> bytes:
 
 
 def install(code: bytes) -> None:
-    """Install a filter on this process and its children. Needs CAP_SYS_ADMIN or no_new_privs."""
+    """Install a seccomp filter on this process. This needs CAP_SYS_ADMIN or no_new_privs."""
     buffer = ctypes.create_string_buffer(code, len(code))
     head = struct.pack("HxxxxxxP", len(code) // 8, ctypes.addressof(buffer))
     holder = ctypes.create_string_buffer(head, len(head))

@@ -1,9 +1,9 @@
-"""Runs one command in a container, for exec, probes and hooks. The session itself stays outside.
+"""Runs one command in a container for exec, probes and hooks, from a process outside it.
 
-The request is JSON: `command`, the names of the `streams` to connect, `tty`, and `merge` to send
-standard error to standard output. The first response is STARTED with the kubelet's ends of the
-streams, or an error text. The second is the exit code. When the kubelet closes its socket, the
-command is killed with everything in its session.
+The request is a JSON object with `command`, the names of the `streams` to connect, `tty`, and
+`merge`, which redirects stderr to stdout. The first response is either STARTED, with the kubelet's
+ends of the streams, or an error message. The second response is the exit code. When the kubelet
+closes its socket, the command and all processes in its session are killed.
 """
 
 from __future__ import annotations
@@ -51,14 +51,17 @@ class Command:
 
 
 def run(folder: str, kubelet: socket.socket, request_file: int) -> None:
-    """Raises OSError if the command cannot be started."""
+    """Serve one exec request, and send the command's exit code to the kubelet.
+
+    Raises OSError if the command cannot be started.
+    """
     with os.fdopen(request_file, "rb") as file:
         request = json.load(file)
     kubelet.send(str(_serve(folder, request, kubelet, STARTED)).encode())
 
 
 def main() -> None:
-    """Serve one exec for a kubelet of a release that wrote no bundles: see `enter`.
+    """Serve one exec request for an older kubelet that predates OCI bundles (see `enter`).
 
     Standard input is a stream socket with a length-prefixed request. The response is JSON.
     """
@@ -95,7 +98,10 @@ def _serve(folder: str, request: bundle.Json, kubelet: socket.socket, response: 
 
 
 def _kill(pid: int, exited: int, proc: int, *, has_terminal: bool) -> None:
-    """Kill the command's session. A shell or an editor first gets SIGHUP, to clean up."""
+    """Kill all processes in the command's session.
+
+    A command with a terminal first receives SIGHUP, so that a shell or editor can clean up.
+    """
     if has_terminal:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGHUP)

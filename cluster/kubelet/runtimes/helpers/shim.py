@@ -1,4 +1,5 @@
-"""One process per container: starts it, copies its output, and records its exit.
+"""The per-container shim process, which starts the container, logs its output and records its
+exit.
 
 The shim stays outside the container, as the parent of the container's first process. It writes
 `process.json` before anything runs, then `init.json` and `exit.json`. SIGTERM makes it send the
@@ -43,9 +44,9 @@ _KILL_ROUNDS = 200
 
 
 def run(folder: str, kubelet: socket.socket) -> None:
-    """Run a container until it exits. `kubelet` is closed when the container has started.
+    """Run a container until it exits, closing the `kubelet` socket once it has started.
 
-    Raises OSError if the container cannot be started, after recording that as its exit.
+    If the container cannot be started, record the failure as its exit status and raise OSError.
     """
     container = bundle.load(folder)
     write_json(os.path.join(folder, "process.json"), _identity(os.getpid()))
@@ -101,7 +102,7 @@ def _kill(pids: list[int]) -> None:
 
 
 class _Output(NamedTuple):
-    """An output stream: its message kind for attached clients, and its log stream."""
+    """One output stream of a container, with its attach message kind and its log writer."""
 
     kind: int
     stream: crilog.Stream
@@ -267,9 +268,9 @@ class _Shim:
                     self._status = status
 
     def _kill_rest(self) -> None:
-        """Kill the container's other processes.
+        """Kill the container's remaining processes after its first process has exited.
 
-        The kernel does that only if the container has a PID namespace of its own.
+        The kernel does this automatically only if the container has its own PID namespace.
         """
         _kill_children()
         for _ in range(_KILL_ROUNDS):

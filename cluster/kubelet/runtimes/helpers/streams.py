@@ -9,7 +9,11 @@ NAMES = ("stdin", "stdout", "stderr")
 
 
 class Pipes:
-    """`ours` has our ends by name. `theirs` has the process's three streams; None is /dev/null."""
+    """The pipes for a process's standard streams.
+
+    `ours` maps stream names to the parent's ends. `theirs` holds the child's stdin, stdout and
+    stderr, where None means /dev/null.
+    """
 
     def __init__(self, names: Collection[str]) -> None:
         self.ours: dict[str, int] = {}

@@ -1,6 +1,6 @@
 """Resolves a container's user with the passwd and group files of its image.
 
-The rules are those of containerd and runc: a name needs an entry, and a number does not.
+As in containerd and runc, a user or group name must have an entry, but a numeric ID need not.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ Entries = list[list[str]]
 def resolve(
     root: int, image_user: str, uid: int | None, gid: int | None, *, strict_groups: bool
 ) -> tuple[int, int, list[int]]:
-    """Return uid, gid and the groups from the image. `uid` and `gid` are the pod's overrides.
+    """Return the container's UID, GID and supplementary groups, as defined by its image.
 
-    Raises OSError for a name that the image does not define.
+    `uid` and `gid` are the pod's overrides. Raises OSError if the image does not define a user or
+    group name.
     """
     user, _, group = ("" if uid is not None else image_user).partition(":")
     entry = _entry(_entries(root, "/etc/passwd", 7), user or str(uid or 0))
@@ -76,6 +77,6 @@ def _entries(root: int, path: str, fields: int) -> Entries:
 
 
 def _has_ids(line: list[str], fields: int) -> bool:
-    """Check the numeric columns: passwd has two, and group has one."""
+    """Whether the ID columns of a passwd or group entry hold valid numbers."""
     ids = line[2 : fields // 2 + 1]
     return all(each.isdecimal() and len(each) <= 10 and int(each) <= _ID_MAX for each in ids)

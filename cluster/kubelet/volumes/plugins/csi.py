@@ -44,7 +44,7 @@ class Csi:
         facts: CsiFacts,
         node: Callable[[], Object],
     ) -> None:
-        """`node` returns the current Node."""
+        """Create the CSI plugin. `node` returns the current Node object."""
         self._data_dir, self._client, self._node = data_dir, client, node
         self._drivers, self._facts = drivers, facts
         self._give_groups: set[str] = set()
@@ -68,7 +68,10 @@ class Csi:
         return bool({"ReadWriteOnce", "ReadWriteOncePod"} & {*modes} and csi.get("fsType"))
 
     def plan(self, wanted: VolumeSpec) -> MountedVolume:
-        """Plan a mount. The driver must be registered, or the mount could not be undone."""
+        """Plan a volume's mount.
+
+        This requires a registered driver, because otherwise the mount could not be torn down later.
+        """
         if not self._facts.are_known:
             raise NotReady("the CSIDrivers of the cluster are not known yet")
         csi, uid = wanted.source["csi"], wanted.pod["metadata"]["uid"]
@@ -256,7 +259,9 @@ class Csi:
             ) from error
 
     async def usage(self, placed: MountedVolume) -> tuple[int, int, int] | None:
-        """Return the driver's (capacity, available, used) in bytes, or None if it has none."""
+        """Return a volume's (capacity, available, used) bytes, or None if the driver has no
+        stats.
+        """
         from cluster.csi import csi_pb2
         from cluster.csi.driver import CsiError
 

@@ -14,7 +14,7 @@ _PREFIX = "csi.storage.k8s.io/"
 
 
 class CsiFacts:
-    """`objects` holds the CSIDriver objects, which say what each driver needs."""
+    """Provides the data that CSI drivers request in their CSIDriver objects (`objects`)."""
 
     def __init__(self, client: Client, objects: Informer, tokens: Tokens) -> None:
         self._client, self._objects, self._tokens = client, objects, tokens

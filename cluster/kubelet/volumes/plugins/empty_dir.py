@@ -47,7 +47,11 @@ class EmptyDir:
             await asyncio.to_thread(mounting.tmpfs, placed.path, size)
 
     def _size_bytes(self, wanted: VolumeSpec) -> int | None:
-        """Return the smallest of its limit, the pod's memory and the node's; None for default."""
+        """Return the size of a memory-backed emptyDir, or None for the tmpfs default.
+
+        The size is the smallest of its sizeLimit, the pod's memory limit and the node's allocatable
+        memory.
+        """
         sizes = [wanted.source["emptyDir"].get("sizeLimit"), self._allocatable.get("memory")]
         found = [quantity.value(size) for size in sizes if size and quantity.value(size) > 0]
         return min([*found, *_memory_limits(wanted.pod)], default=None)

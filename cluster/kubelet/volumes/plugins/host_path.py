@@ -14,7 +14,10 @@ from cluster.kubelet.volumes.plugin import MountedVolume, VolumeSpec
 
 
 class HostPath:
-    """hostPath. Its files are not ours, so fsGroup is not applied and nothing is removed."""
+    """The hostPath plugin.
+
+    It never applies fsGroup or removes files, as they belong to the host.
+    """
 
     name = "kubernetes.io/host-path"
 
@@ -50,9 +53,10 @@ class HostPath:
 
 
 class Local:
-    """A PersistentVolume's `local` path, which must be an existing directory or block device.
+    """The plugin for `local` PersistentVolumes, whose path is a directory or block device.
 
-    A device with volumeMode Filesystem is mounted separately in each pod's directory.
+    The path must already exist. A device with volumeMode Filesystem is mounted separately in each
+    pod's directory.
     """
 
     name = "kubernetes.io/local-volume"
@@ -106,7 +110,10 @@ def _is_device(path: str) -> bool:
 
 
 def _check(path: str, kind: str) -> None:
-    """Check or create a path by its hostPath type. Without a type, a directory is created."""
+    """Check or create a path as its hostPath type requires.
+
+    If no type is set, a missing path is created as a directory.
+    """
     if kind == "DirectoryOrCreate" or (not kind and not os.path.lexists(path)):
         os.makedirs(path, mode=0o755, exist_ok=True)
     if kind == "FileOrCreate" and not os.path.exists(path):

@@ -1,7 +1,8 @@
-"""Image volumes: an image's files, mounted read-only from the node's own store.
+"""Image volumes, which mount an image from the node's own store read-only.
 
-A lock keeps the image while the volume is mounted (see `images.roots`), and `set_up` takes it again
-after a kubelet restart. Without root there are no bind mounts, so the volume is a link.
+A lock prevents the image's removal while the volume is mounted (see `images.roots`), and `set_up`
+takes the lock again after a kubelet restart. Bind mounts require root, so without root the volume
+is a symlink.
 """
 
 from __future__ import annotations

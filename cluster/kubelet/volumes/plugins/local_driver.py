@@ -15,7 +15,10 @@ class LocalDriver:
     name = local_volumes.DRIVER
 
     def __init__(self, store: LocalStore, announce: Callable[[str], Awaitable[None]]) -> None:
-        """`announce` returns once the Node object lists the volume."""
+        """Create the plugin.
+
+        `announce` adds a volume to the Node object and waits for the write.
+        """
         self._store = store
         self._announce = announce
 
