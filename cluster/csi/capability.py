@@ -1,4 +1,4 @@
-"""Builds CSI VolumeCapability messages. Pure."""
+"""Builds CSI VolumeCapability messages. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ def of(
     options: Iterable[str] = (),
     single_writer: bool = False,
 ) -> Any:
-    """Build a capability. `single_writer`: the driver supports SINGLE_NODE_SINGLE_WRITER."""
+    """Build a CSI VolumeCapability.
+
+    `single_writer` is true if the driver supports the SINGLE_NODE_SINGLE_WRITER access mode.
+    """
     found = csi_pb2.VolumeCapability()
     if block:
         found.block.SetInParent()

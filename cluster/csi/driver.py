@@ -22,14 +22,21 @@ class CsiError(CallFailed):
 
 
 class Driver(Channel):
-    """A driver's socket. The request type selects the method: `call(NodeStageVolumeRequest())`."""
+    """A client for one CSI driver.
+
+    The type of a request selects the method, as in `call(NodeStageVolumeRequest())`.
+    """
 
     failure = CsiError
 
     def __init__(
         self, socket: str, name: str = "", seen: Callable[[str], str] = lambda path: path
     ) -> None:
-        """`seen` translates a host path to the driver's view, because it may run in a pod."""
+        """Create the client.
+
+        `seen` translates a host path to the path that the driver sees, which differs if the driver
+        runs in a pod.
+        """
         super().__init__(socket)
         self.name, self.seen = name, seen
         self._capabilities: dict[str, frozenset[int]] = {}

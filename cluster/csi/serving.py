@@ -27,9 +27,10 @@ class Refused(Exception):
 async def serve(
     socket: str, answers: Mapping[str, Answer], *, registered_as: str = ""
 ) -> grpc.aio.Server:
-    """Start a server. `answers` maps method names, such as `CreateVolume`, to handlers.
+    """Start a CSI server. `answers` maps method names, such as `CreateVolume`, to handlers.
 
-    For a socket in a node's plugin registration directory, `registered_as` is the driver's name.
+    If the socket is in a node's plugin registration directory, pass the driver's name as
+    `registered_as`.
     """
     services: dict[str, dict[str, Any]] = defaultdict(dict)
     for method, answer in answers.items():

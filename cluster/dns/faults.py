@@ -1,7 +1,7 @@
-"""DNS faults for chosen names and clients: see `actors.injection`.
+"""Injects DNS faults for selected names and clients (see `actors.injection`).
 
-The DNS servers of all nodes on a host share one address, and any of them may get a pod's query. So
-a fault for some pods must be injected into all of these servers.
+The DNS servers of all nodes on a host share one address, and any of them may receive a pod's query.
+A fault must therefore be injected into all of these servers, even if it targets only some pods.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class DnsFaultSettings:
 
 
 class _Rule:
-    """The state of one injection. Raises ActorError."""
+    """The state of one injected DNS fault. Invalid settings raise ActorError."""
 
     def __init__(self, injection: Injection) -> None:
         try:
@@ -79,7 +79,10 @@ class Responder(Protocol):
 
 
 class DnsFaults:
-    """Intercepts the queries of one responder, and bypasses its cache, while a fault is active."""
+    """Applies DNS faults to a responder's queries.
+
+    Its cache is bypassed while a fault is active.
+    """
 
     def __init__(self, responder: Responder, seams: Seams) -> None:
         self._responder, self._seams = responder, seams
@@ -87,7 +90,7 @@ class DnsFaults:
         self._rules: list[_Rule] = []
 
     def faults(self, problem: str = "") -> dict[str, Fault]:
-        """`problem` says why the server does not listen, if it does not."""
+        """Return the available faults. `problem` is why the server is not listening, or ""."""
         return {"dns": Fault(self._begin, lambda injection: _check(injection, problem))}
 
     def _begin(self, injection: Injection) -> Callable[[], None]:
@@ -120,7 +123,11 @@ class DnsFaults:
         return await self._respond(data, client=client, **options)
 
     def _wrong_response(self, rule: _Rule, query: Any) -> bytes | None:
-        """No response may be cached: errors have no SOA record, and addresses a TTL of 0."""
+        """Return the faulty response to a query, or None to drop the query.
+
+        To keep clients from caching the response, errors have no SOA record and addresses have a
+        TTL of 0.
+        """
         effect = rule.settings.effect
         if effect == NO_ANSWER:
             rule.observed["queries dropped"] += 1
@@ -135,7 +142,7 @@ class DnsFaults:
 
 
 def _parse(data: bytes) -> Any | None:
-    """Return None for anything but a query with one question. The responder handles the rest."""
+    """Parse a DNS query, or return None unless it is valid and has exactly one question."""
     try:
         query = dnslib.DNSRecord.parse(data)
     except Exception:  # dnslib lets struct.error and others through.
@@ -155,7 +162,11 @@ def _check(injection: Injection, problem: str) -> None:
 
 
 def _is_host_address(address: str) -> bool:
-    """Ask the routing table, without sending a packet: a local address is its own source."""
+    """Whether an address belongs to this host.
+
+    The check uses the routing table and sends no packet. For a local destination, the kernel
+    chooses that same address as the source.
+    """
     parsed = ip_address(address)
     if parsed.is_loopback:
         return True

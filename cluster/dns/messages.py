@@ -1,4 +1,7 @@
-"""Builds DNS replies from a query and a zone. Pure; dnslib handles the wire format."""
+"""Builds DNS replies from a query and a zone, using dnslib for the wire format.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,7 @@ def _reply_with(query: Any, zone: Zone, answer: Answer, rotation: int) -> Any:
 
 
 def _fitting(type_: str, values: tuple[str, ...]) -> tuple[tuple[str, ...], int]:
-    """Return the values that fit into one message, and the number of bytes that are left."""
+    """Return the values that fit into one DNS message, and the number of bytes still free."""
     room_bytes = _MESSAGE_BYTES_MAX
     for count, value in enumerate(values):
         size_bytes = _RECORD_BYTES.get(type_) or 14 + len(value)

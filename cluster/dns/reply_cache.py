@@ -14,7 +14,7 @@ _ADDRESS = b"\xc0\x0c\x00\x01\x00\x01"
 
 @dataclass
 class _CachedReply:
-    """An encoded reply without its ID. Its address records span `start` to `end`."""
+    """An encoded DNS reply without its ID. Its A records lie between offsets `start` and `end`."""
 
     answer: bytes
     start: int
@@ -47,9 +47,7 @@ class SentAnswers:
         return None if sent is None else query[:2] + sent.next()
 
     def add(self, zone: Zone | None, query: bytes, answer: bytes) -> None:
-        """Cache the reply to a query, both as complete messages. Nothing is cached without a
-        zone.
-        """
+        """Cache the encoded reply to an encoded query, provided that `zone` is the current zone."""
         if zone is None or zone is not self._zone:
             return
         if len(self._by_question) >= QUESTIONS_MAX:
@@ -59,7 +57,10 @@ class SentAnswers:
 
 
 def _addresses(answer: bytes) -> tuple[int, int]:
-    """Return the span of the A records. It is empty unless the reply holds only A records."""
+    """Return the start and end offsets of the A records in an encoded reply.
+
+    The range is empty unless the reply contains only A records.
+    """
     count = int.from_bytes(answer[6:8], "big")
     question_end = answer.find(b"\0", _HEADER_BYTES) + 1 + _TYPE_AND_CLASS_BYTES
     end = question_end + _ADDRESS_BYTES * count

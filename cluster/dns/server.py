@@ -34,7 +34,7 @@ _ALIASES_MAX = 8
 
 
 class Responder:
-    """Turns an encoded query into an encoded reply. `current` returns the zone."""
+    """Resolves encoded DNS queries to encoded replies. `current` returns the current zone."""
 
     def __init__(self, current: Callable[[], zone.Zone | None], upstream: Upstream) -> None:
         self._current = current
@@ -49,7 +49,10 @@ class Responder:
     async def respond(
         self, data: bytes, *, tcp: bool, aliases: int = 0, client: str = ""
     ) -> bytes | None:
-        """Return None if `data` is not a query. `client` is the sender's address, for faults."""
+        """Return the reply to a DNS message, or None if the message is not a query.
+
+        `client` is the sender's address, which is used for fault injection.
+        """
         try:
             query = dnslib.DNSRecord.parse(data)
         except Exception as error:  # dnslib also raises struct.error and others.
@@ -205,7 +208,10 @@ class DnsServer:
         self._problem = ""
 
     async def start(self, seams: Seams, config: Config) -> None:
-        """Start serving. Raises OSError if the address is in use; `health` reports EACCES."""
+        """Start serving DNS. Raises OSError if the address is in use.
+
+        A permission error does not prevent startup, and is reported by `health` instead.
+        """
         settings = read(DnsServerSettings, config)
         places = [_host_and_port(each) for each in ip_families.each(settings.address)]
         self._builder, upstreams = zone.ZoneBuilder(settings.domain), settings.upstreams
@@ -246,7 +252,11 @@ class DnsServer:
         self._stale = True
 
     def _current(self) -> zone.Zone | None:
-        """Return the zone. The first query after a change rebuilds it, which batches changes."""
+        """Return the current zone, or None if the informers have not synced.
+
+        The zone is rebuilt lazily on the first query after a change, so several changes cause only
+        one rebuild.
+        """
         if not self._informers or not all(each.has_synced for each in self._informers):
             return None
         if self._stale or self._zone is None:
@@ -268,7 +278,7 @@ class DnsServer:
             await self._client.close()
 
     def faults(self) -> dict[str, Fault]:
-        """Return the DNS faults that can be injected: see `actors.injection`."""
+        """Return the DNS faults that can be injected (see `actors.injection`)."""
         return self._faults.faults(self._problem)
 
     async def health(self) -> Health:

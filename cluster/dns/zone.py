@@ -1,8 +1,8 @@
-"""The DNS records of a cluster's Services, endpoints and pods. Pure.
+"""The DNS records of a cluster's Services, endpoints and pods.
 
 The records follow version 1.1.0 of the Kubernetes DNS-based service discovery specification. Values
 are written as in a zone file: an address for A and AAAA, a name for CNAME and PTR, and `PRIORITY
-WEIGHT PORT NAME` for SRV.
+WEIGHT PORT NAME` for SRV. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -29,9 +29,10 @@ Names = Mapping[str, Mapping[str, Iterable[str]]]
 
 @dataclass(frozen=True)
 class Answer:
-    """A lookup result. `values` are records of `type_`, or a CNAME.
+    """The result of a DNS lookup. `values` holds the records of type `type_`, which may be
+    CNAME.
 
-    Without values, `exists` distinguishes NODATA (True) from NXDOMAIN (False).
+    If there are no values, `exists` distinguishes NODATA (True) from NXDOMAIN (False).
     """
 
     exists: bool
@@ -40,7 +41,7 @@ class Answer:
 
 
 class Zone:
-    """All names under `domain`, in lower case and without the trailing dot."""
+    """The DNS records under `domain`. Names are in lower case, without the trailing dot."""
 
     def __init__(self, domain: str, names: Names) -> None:
         self.domain = domain
@@ -62,7 +63,7 @@ class Zone:
         return Answer(True, type_, tuple(records.get(type_, ())))
 
     def reverse(self, name: str) -> Answer | None:
-        """Look up an `in-addr.arpa` or `ip6.arpa` name. Return None for a foreign address."""
+        """Look up an `in-addr.arpa` or `ip6.arpa` name. Return None if the address is unknown."""
         return self.answer(name, "PTR") if name in self._names else None
 
     def _pod_record(self, name: str) -> Mapping[str, list[str]] | None:
@@ -91,7 +92,7 @@ def build(services: Iterable[Object], slices: Iterable[Object], domain: str) -> 
 
 
 class ZoneBuilder:
-    """Caches records per Service, so that a large Service costs time only when it changes."""
+    """Builds zones, caching each Service's records so that only changed Services are recomputed."""
 
     def __init__(self, domain: str) -> None:
         self._domain = domain
@@ -122,7 +123,11 @@ class ZoneBuilder:
         return _ServiceRecords(service, slices, self._domain)
 
     def _merged(self) -> Names:
-        """Only reverse names can conflict. The name of a cluster IP is its own Service's alone."""
+        """Merge the records of all Services into one mapping.
+
+        Only reverse names can conflict. The PTR record of a cluster IP overrides those of endpoints
+        with the same address.
+        """
         domain = self._domain
         names: dict[str, Mapping[str, Iterable[str]]] = {
             domain: {},
@@ -145,7 +150,7 @@ class _TooManyRecords(Exception):
 
 
 class _ServiceRecords:
-    """The records of one Service. `error` says why some are missing."""
+    """The DNS records of one Service. `error` explains why records are missing, if any are."""
 
     def __init__(self, service: Object, slices: list[Object], domain: str) -> None:
         self.service, self.slices, self.error = service, slices, ""
@@ -194,7 +199,11 @@ class _ServiceRecords:
             self._put(name, "SRV", f"0 100 {port['port']} {target}")
 
     def _add_headless(self, service: str) -> None:
-        """Address records come first, so that the limit cuts SRV records."""
+        """Add the records of a headless Service.
+
+        Address records are added first, so that SRV records are dropped first when the record limit
+        is reached.
+        """
         self._create(service.lower())  # The name exists even without endpoints.
         targets = [self._add_endpoints(service, item) for item in self.slices]
         for item, names in zip(self.slices, targets, strict=True):

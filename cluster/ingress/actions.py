@@ -1,4 +1,7 @@
-"""Generates HAProxy configuration for the actions on a request and its response. Pure."""
+"""Generates HAProxy configuration for the actions on a request and its response.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,10 @@ _HEADERS_MAX = 12_000
 
 
 def _body_limit(size_bytes: int) -> Iterator[str]:
-    """HAProxy cannot count a body while it streams, so a body must declare its length."""
+    """Yield the HAProxy rules that limit the size of request bodies.
+
+    HAProxy cannot measure a streamed body, so requests that have a body must send Content-Length.
+    """
     yield f"http-request deny deny_status 413 if {{ req.hdr_val(content-length) gt {size_bytes} }}"
     yield "acl has-length req.hdr(content-length) -m found"
     text = word("This Ingress limits the size of request bodies; send a Content-Length header.")
@@ -125,7 +131,10 @@ def _rewrite(action: Rewrite) -> Iterator[str]:
 
 
 def _other_prefix(old: str, new: str) -> Iterator[str]:
-    """Replace a path prefix. The remainder is empty or starts with a slash."""
+    """Yield the HAProxy rules that replace a path prefix.
+
+    The rest of the path is either empty or starts with a slash.
+    """
     yield f"http-request set-var(txn.rest) path,bytes({len(old.encode())})"
     with_rest = template(new, "%[var(txn.rest)]")
     yield f"http-request set-path {with_rest} if {{ var(txn.rest) -m len gt 0 }}"

@@ -1,4 +1,7 @@
-"""A configuration attempt for HAProxy, and its fallback when a part is rejected. Pure."""
+"""Describes an HAProxy configuration to try, and derives a fallback if it is rejected.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +18,11 @@ from cluster.machinery import ip_families
 
 @dataclass(frozen=True)
 class Attempt:
-    """One attempt.
+    """An HAProxy configuration to try loading.
 
-    `inner` holds the node's target ports for the Services in front of it. `sockets` holds the
-    listening addresses of each entry. `refused` holds the sockets that were left out.
+    `inner` maps each entry point to the port on this node that its Service targets. `sockets` holds
+    the listening addresses of each entry point. `refused` holds the addresses that were omitted
+    because HAProxy could not bind them.
     """
 
     plan: Plan
@@ -31,10 +35,11 @@ class Attempt:
     def of(
         cls, plan: Plan, address: str, known: Mapping[Entry, int], *, at_node: bool, as_nobody: bool
     ) -> Attempt:
-        """Build the first attempt.
+        """Build the first configuration to try for a plan.
 
-        `address` is the node's address, or one per IP family ("A,B"). `known` holds the current
-        inner ports. With `at_node`, the Ingress ports themselves are also opened.
+        `address` is the node's address, or one per IP family ("A,B"). `known` holds the target
+        ports that are already assigned. If `at_node` is set, HAProxy also listens directly on the
+        Ingress ports.
         """
         inner, sockets = inner_ports(plan.open, known), {}
         for entry, port in inner.items():
@@ -44,7 +49,7 @@ class Attempt:
         return cls(plan, inner, sockets, as_nobody)
 
     def answered(self, address: str) -> dict[Entry, int]:
-        """Return the inner ports that are open at this address."""
+        """Return the target ports on which HAProxy listens at this address."""
         return {
             entry: port
             for entry, port in self.inner.items()
@@ -52,7 +57,9 @@ class Attempt:
         }
 
     def without(self, error: str) -> Attempt | None:
-        """Return the attempt without the sockets that an error names, or None if it names none."""
+        """Return a copy without the sockets that an HAProxy error names, or None if it names
+        none.
+        """
         taken = {each for found in self.sockets.values() for each in found if f"[{each}]" in error}
         if not taken:
             return None
@@ -66,7 +73,7 @@ class Attempt:
         return configuration.text(self.plan, self.sockets, places, as_nobody=self.as_nobody)
 
     def files(self) -> dict[str, bytes]:
-        """Return the files that the configuration may name."""
+        """Return the certificate files and lists that the HAProxy configuration refers to."""
         certificates = self.plan.certificates
         files = {configuration.file_of(each.secret): each.pem for each in certificates}
         for entry in {each.entry for each in certificates}:

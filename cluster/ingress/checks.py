@@ -1,4 +1,7 @@
-"""Checks that all text in a route can be quoted, before it reaches a configuration. Pure."""
+"""Checks that all text in a route can be quoted, before it reaches a configuration.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

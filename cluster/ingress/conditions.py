@@ -1,4 +1,4 @@
-"""Translates request matches to HAProxy conditions. Pure."""
+"""Translates request matches to HAProxy conditions. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ NORMALIZATION = (
 
 
 def of(match: Match) -> Iterator[str]:
-    """Yield conditions that must all hold; a leading "!" negates one. Raises UnusableText."""
+    """Yield the HAProxy conditions for a match. Raises UnusableText.
+
+    All conditions must hold. A leading "!" negates a condition.
+    """
     yield from _host(match)
     yield from _path(match)
     if match.method:
@@ -30,7 +33,7 @@ def of(match: Match) -> Iterator[str]:
 
 
 def _host(match: Match) -> Iterator[str]:
-    """Match the host. A wildcard replaces the first label, or several with `deep`."""
+    """Yield the condition for the host. A wildcard matches one label, or several with `deep`."""
     host = match.host.lower()
     if host.startswith("*.") and match.deep:
         yield f"var(txn.host) -m end -- {word(host[1:])}"

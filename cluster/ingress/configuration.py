@@ -1,4 +1,4 @@
-"""Generates HAProxy's configuration file. Pure."""
+"""Generates HAProxy's configuration file. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ Sockets = Mapping[Entry, Sequence[str]]
 def text(
     plan: Plan, sockets: Sockets, places: Mapping[ServicePort, Places], *, as_nobody: bool = False
 ) -> str:
-    """Return the configuration. With `as_nobody`, HAProxy drops privileges after binding."""
+    """Return the HAProxy configuration. With `as_nobody`, it drops privileges after binding."""
     by_name = backends(plan)
     done = (action for backend in by_name.values() for action in backend.actions)
     logins = {passwords.list_name(each): each for each in done if isinstance(each, BasicAuth)}
@@ -100,7 +100,10 @@ def certificate_list(certificates: Iterable[Certificate], entry: Entry) -> str:
 
 
 def file_of(secret: str) -> str:
-    """Return a path relative to HAProxy's directory. A Secret's key may be too long for a name."""
+    """Return the path of a Secret's certificate file, relative to HAProxy's directory.
+
+    The name is a hash, because the Secret's namespace and name may be too long for a file name.
+    """
     return f"certificates/{hashlib.sha256(secret.encode()).hexdigest()}.pem"
 
 
@@ -134,7 +137,7 @@ def _tls(plan: Plan, entry: Entry) -> str:
 
 
 def _choice(route: Route, known: dict[str, str]) -> Iterator[str]:
-    """Yield a route's ACLs and its backend rule. `known` names the ACLs declared so far."""
+    """Yield a route's ACLs and its backend rule. `known` holds the ACLs declared so far."""
     names = []
     for condition in conditions.of(route.match):
         if condition not in known:

@@ -1,7 +1,7 @@
 """Runs HAProxy. On a reload, a new process takes over the sockets and the old one drains.
 
-Like pods, HAProxy keeps running when our process exits. When the node is stopped, HAProxy is found
-by its environment (`cluster.kubelet.runtimes.reap`).
+Like pods, HAProxy keeps running when the node's process exits. When the node is stopped,
+`cluster.kubelet.runtimes.reap` finds HAProxy by an environment variable.
 """
 
 from __future__ import annotations
@@ -34,10 +34,11 @@ class Haproxy:
         self._folder = Path(folder)
 
     async def load(self, text: str, certificates: Mapping[str, bytes]) -> None:
-        """Start or reload HAProxy. Raises Refused, or OSError for other failures.
+        """Start or reload HAProxy with a configuration.
 
-        `certificates` holds the files that the configuration names. They exist only during the
-        load.
+        `certificates` holds the files that the configuration refers to, which exist on disk only
+        during the load. Raises Refused if HAProxy rejects the configuration, and OSError for other
+        failures.
         """
         before = await self.process()
         try:
@@ -93,7 +94,7 @@ class Haproxy:
                 file.write(content)
 
     async def _start(self, options: list[str], file_name: str = _CONFIGURATION) -> None:
-        """Return when the new process listens, or a check exits. Raises Refused."""
+        """Run HAProxy, and wait until it is listening or has finished a check. Raises Refused."""
         process = await asyncio.create_subprocess_exec(
             *(PROGRAM, "-D", "-C", str(self._folder), "-f", file_name, *options),
             env={"PATH": os.environ.get("PATH", ""), _MARK: f"{self._folder}/"},
@@ -139,7 +140,10 @@ def is_installed() -> bool:
 
 
 def may_become_nobody() -> bool:
-    """Whether we are root in a user namespace that also maps the unprivileged user."""
+    """Whether HAProxy can switch to the user nobody.
+
+    This requires running as root in a user namespace in which that user is mapped.
+    """
     if os.geteuid() != 0:
         return False
     lines = Path("/proc/self/uid_map").read_text(encoding="utf-8").splitlines()

@@ -1,4 +1,4 @@
-"""Translates an Ingress to routes and certificates. Pure."""
+"""Translates an Ingress to routes and certificates. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ _UNAVAILABLE = Backend(actions=(Reply(503, "The Service of this address cannot b
 
 @dataclass
 class ParsedIngress:
-    """The supported part of an Ingress, and the problems with the rest."""
+    """The routes and certificates of an Ingress, and the problems with its unsupported parts."""
 
     routes: list[Route] = field(default_factory=list)
     certificates: list[Certificate] = field(default_factory=list)
@@ -151,10 +151,11 @@ class _IngressParser:
                 yield match, entry["backend"]
 
     def _certify(self, entry: Object, routed: Iterable[str]) -> None:
-        """Claim the entry's hosts, or the certificate's own names if the entry has no hosts.
+        """Add the certificate of one `spec.tls` entry for the hosts that it lists.
 
-        Routed hosts that a wildcard covers are claimed by name too. Otherwise a younger Ingress
-        could take them with an exact name.
+        If the entry lists no hosts, the names in the certificate are used. Routed hosts that a
+        wildcard covers are also claimed by name, because a newer Ingress could otherwise take them
+        over with an exact match.
         """
         secret = f"{self._namespace}/{entry.get('secretName') or ''}"
         hosts = tuple(host.lower() for host in entry.get("hosts") or ())
@@ -232,7 +233,11 @@ class _IngressParser:
         self._found.routes += map(closed, routes) if self._is_closed else routes
 
     def _is_secure(self, host: str) -> bool:
-        """A TLS entry without hosts covers every host: browsers check the certificate's names."""
+        """Whether a TLS entry covers this host.
+
+        An entry without hosts covers every host, because browsers check the certificate's names
+        themselves.
+        """
         return not self._secure_hosts.isdisjoint(("", host, _wildcard(host)))
 
     def _problem(self, reason: str, message: str) -> None:

@@ -1,4 +1,4 @@
-"""Reads the annotations of ingress-nginx from an Ingress. Pure."""
+"""Reads the annotations of ingress-nginx from an Ingress. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ _SIZE_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 
 @dataclass(frozen=True)
 class Options:
-    """`guards` restrict who may send a request. `actions` follow them."""
+    """The settings from an Ingress's ingress-nginx annotations.
+
+    `guards` are access checks, which run before the other `actions`.
+    """
 
     guards: tuple[Action, ...] = ()
     actions: tuple[Action, ...] = ()
@@ -72,13 +75,16 @@ def ignored(given: Mapping[str, str]) -> list[str]:
 
 
 def secret_key(ingress: Object) -> str:
-    """Return NAMESPACE/NAME of the Secret with the passwords, or ""."""
+    """Return NAMESPACE/NAME of the Ingress's basic authentication Secret, or "" if it has none."""
     name = own(ingress).get("auth-secret", "")
     return f"{meta.namespace(ingress)}/{name}" if name and "/" not in name else name
 
 
 def read(ingress: Object, known: ReferenceTargets) -> Options:
-    """Raises UnusableText if the Ingress cannot be served the way its annotations require."""
+    """Parse the ingress-nginx annotations of an Ingress.
+
+    Raises UnusableText if the Ingress cannot be served as they require.
+    """
     if unsupported := [*_unsupported_protection(ingress)]:
         names = ", ".join(unsupported)
         raise UnusableText(
@@ -100,7 +106,11 @@ def read(ingress: Object, known: ReferenceTargets) -> Options:
 
 
 def _unsupported_protection(ingress: Object) -> Iterator[str]:
-    """Match by keyword, which also catches misspelled annotations and other controllers'."""
+    """Yield the security-related annotations of an Ingress that are not supported.
+
+    They are detected by keyword, which also catches misspellings and the annotations of other
+    ingress controllers.
+    """
     for key, value in sorted((ingress["metadata"].get("annotations") or {}).items()):
         is_protection = _CONTROLLERS.fullmatch(key) and _PROTECTION.search(key.partition("/")[2])
         is_on = (value or "").strip().lower() not in _OFF

@@ -1,4 +1,7 @@
-"""Basic authentication: reads htpasswd entries and writes HAProxy's checks for them. Pure."""
+"""Basic authentication: reads htpasswd entries and writes HAProxy's checks for them.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,10 @@ end, 2)
 
 
 def users(entries: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """Parse lines of the form USER:HASH. Raises UnusableText, which never quotes a hash."""
+    """Parse htpasswd lines of the form USER:HASH.
+
+    An invalid line raises UnusableText, whose message never includes a hash.
+    """
     found: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, entries), 1):
         if not line or line.startswith("#"):
@@ -95,7 +101,10 @@ def list_lines(auth: BasicAuth) -> Iterator[str]:
 
 
 def lines(auth: BasicAuth) -> Iterator[str]:
-    """Yield the lines of a backend. The pod does not get the credentials."""
+    """Yield the HAProxy backend rules for basic authentication.
+
+    The credentials are not forwarded to the pod.
+    """
     too_long = f"{{ req.fhdr(authorization) -m len gt {_HEADER_BYTES_MAX} }}"
     yield f"http-request deny deny_status 400 if {too_long}"
     accept = "http-request set-var(txn.authenticated) bool(1) if"

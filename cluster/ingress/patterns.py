@@ -1,7 +1,7 @@
-"""Regular expressions in paths, with a bounded matching cost. Pure.
+"""Validates and builds the regular expressions for paths, with a bounded matching cost.
 
-HAProxy matches with PCRE, which backtracks. Patterns must have RE2 syntax, backtracking is limited,
-and so is the length of the path.
+HAProxy matches with PCRE, which backtracks. To bound the cost, patterns must use RE2 syntax, and
+both backtracking and the path length are limited. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -33,16 +33,17 @@ def matching(pattern: str) -> str:
 
 
 def mismatching(pattern: str) -> str:
-    """Return the expression that matches only paths that certainly do not match the pattern.
+    """Return an expression that matches only the paths that definitely do not match `pattern`.
 
-    HAProxy treats an exceeded limit as "no match". With this negation, such a request stays with
-    the pattern's backend, which rejects it, and cannot reach a less protected route.
+    HAProxy treats an exceeded backtracking limit as "no match". Because this expression is negated,
+    such a request goes to the pattern's backend, which rejects it. It cannot fall through to a less
+    protected route.
     """
     return word(f"{_LIMIT}(?i)^(?!.{{{PATH_MAX + 1}}}|(?:{pattern}))")
 
 
 def literal_prefix(pattern: str) -> str:
-    """Return the text before the first operator, without a character that is optional."""
+    """Return the literal text with which every match of a regular expression must start."""
     found = _LITERAL.match(pattern)
     prefix = found[0] if found and "|" not in re.sub(r"\([^()]*\)", "", pattern) else ""
     is_optional = pattern[len(prefix) : len(prefix) + 1] in ("?", "*", "{")

@@ -1,4 +1,4 @@
-"""The complete routing plan for one HAProxy. Pure."""
+"""The complete routing plan for one HAProxy. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ PATTERNS_MAX = 64
 
 @dataclass(frozen=True)
 class Plan:
-    """A plan. `entries` holds the ports that accept requests, and whether each uses TLS."""
+    """The routes and certificates that one HAProxy serves.
+
+    `entries` holds the entry points that accept requests, and whether each uses TLS.
+    """
 
     entries: Mapping[Entry, bool] = field(default_factory=dict)
     routes: tuple[Route, ...] = ()
@@ -65,7 +68,7 @@ class Plan:
 
     @property
     def open(self) -> list[Entry]:
-        """The entries that can be served. A TLS entry needs a certificate."""
+        """The entry points that can be served. A TLS entry point needs a certificate."""
         certified = {each.entry for each in self.certificates}
         return sorted(each for each, tls in self.entries.items() if not tls or each in certified)
 
@@ -77,7 +80,10 @@ class Plan:
 
 
 def _with_too_many_patterns(routes: Iterable[Route]) -> dict[Owner, Problem]:
-    """Older objects use up the allowance of their namespace first."""
+    """Return the objects that exceed the limit of regular expressions per namespace and host.
+
+    Older objects take precedence.
+    """
     seen: dict[tuple[str, str], set[str]] = defaultdict(set)
     found = {}
     costly = (route for route in routes if not patterns.is_literal(route.match.pattern))
@@ -106,9 +112,10 @@ def _lost_names(
 
 
 def inner_ports(entries: Iterable[Entry], known: Mapping[Entry, int]) -> dict[Entry, int]:
-    """Assign each entry a target port on the node, keeping the `known` assignments.
+    """Assign each entry point a target port on the node, keeping the `known` assignments.
 
-    The entry's own port cannot be used: load balancers may occupy it, and Services may share it.
+    The entry point's own port number cannot be used, because a load balancer may occupy it and
+    several Services may have the same port.
     """
     wanted = sorted(entries)
     found = {each: known[each] for each in wanted if each in known}

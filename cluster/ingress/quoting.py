@@ -1,4 +1,7 @@
-"""Quotes user text for HAProxy's configuration, so that it is never interpreted. Pure."""
+"""Quotes user text for HAProxy's configuration, so that it is never interpreted.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ _TOKEN = re.compile(r"[A-Za-z0-9_.-]+")
 
 
 class UnusableText(ValueError):
-    """The text cannot be used in a configuration. The message is shown to its author."""
+    """User-supplied text cannot be used in the HAProxy configuration. The user sees the message."""
 
 
 def word(text: str) -> str:
@@ -30,7 +33,10 @@ def template(text: str, more: str = "") -> str:
 
 
 def token(text: str) -> str:
-    """Validate a function argument that is a name, such as a header. Raises UnusableText."""
+    """Validate a name, such as a header name, for use as an HAProxy function argument.
+
+    Raises UnusableText.
+    """
     if not _TOKEN.fullmatch(text) or len(text) > _MAX:
         raise UnusableText(f"{text!r} may have letters, digits, '.', '_' and '-' only")
     return text

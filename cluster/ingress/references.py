@@ -1,4 +1,7 @@
-"""Resolves the Service ports and certificates that Ingresses and HTTPRoutes refer to. Pure."""
+"""Resolves the Service ports and certificates that Ingresses and HTTPRoutes refer to.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ TLS_TYPE = "kubernetes.io/tls"
 
 
 class Objects(Protocol):
-    """Objects by NAMESPACE/NAME: an informer or a dict."""
+    """A lookup of objects by NAMESPACE/NAME, such as an informer or a dict."""
 
     def get(self, key: str, /) -> Object | None: ...
 
@@ -101,7 +104,10 @@ def _decoded(data: Object, name: str) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _parsed(certificate: bytes, private: bytes) -> tuple[bytes, tuple[str, ...]]:
-    """Return the PEM file and the names. The file is encoded again, without any other blocks."""
+    """Parse a certificate chain and key, and return a combined PEM file and the host names.
+
+    The PEM data is re-encoded, which drops any other blocks.
+    """
     try:
         chain = x509.load_pem_x509_certificates(certificate)
     except ValueError:

@@ -1,6 +1,7 @@
-"""The Services in front of the HAProxy nodes, and each node's EndpointSlices in them. Pure.
+"""Builds the Services that expose HAProxy, and each node's EndpointSlices for them.
 
-All Ingresses share one Service, and each Gateway has its own. They are in kube-system.
+All Ingresses share one Service, and each Gateway has its own. The Services are in kube-system. This
+module performs no I/O.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ def front_of(gateway: Object) -> str:
 
 
 def service(front: str, about: str, ports: Iterable[int]) -> Object:
-    """Build a front Service. Nodes add its endpoints, and the cloud provider its addresses."""
+    """Build the LoadBalancer Service that exposes HAProxy.
+
+    Each node adds its own endpoints, and the cloud provider assigns the addresses.
+    """
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -51,7 +55,7 @@ def is_front(found: Object) -> bool:
 
 
 def with_ports(found: Object, ports: Iterable[int]) -> Object | None:
-    """Return a patch that gives the Service these ports, or None if it has them."""
+    """Return a patch that sets a Service's ports, or None if it already has these ports."""
     known = {each["port"]: each for each in found["spec"].get("ports") or ()}
     if known.keys() == set(ports):
         return None
@@ -62,10 +66,10 @@ def with_ports(found: Object, ports: Iterable[int]) -> Object | None:
 def node_slice(
     front: Object, node: str, address: str, ports: Mapping[int, int], beside: Iterable[str] = ()
 ) -> Object:
-    """Build a node's EndpointSlice, which the Service owns.
+    """Build the EndpointSlice that registers a node's HAProxy with a Service.
 
-    `ports` maps the Service's ports to the node's. `beside` names the nodes on the same host. Hints
-    keep a host's traffic on that host, so it does not depend on other hosts being alive.
+    `ports` maps the Service's ports to the node's ports. `beside` names the nodes on the same host.
+    Topology hints keep a host's traffic on that host, so that it does not depend on other hosts.
     """
     near = [node, *sorted({*beside} - {node})][:_HINTS_MAX]
     name, family = front["metadata"]["name"], ip_families.of(address)
@@ -93,7 +97,7 @@ def node_slice(
 
 
 def _ports(numbers: Mapping[int, int]) -> list[Object]:
-    """Build ports with the names that a Service and its slices share."""
+    """Build a port list, using the same port names for a Service and its EndpointSlices."""
     return [
         {"name": f"port-{port}", "port": number, "protocol": "TCP"}
         for port, number in sorted(numbers.items())
@@ -101,7 +105,7 @@ def _ports(numbers: Mapping[int, int]) -> list[Object]:
 
 
 def entries(piece: Object) -> dict[Entry, int]:
-    """Return the node's target port for each entry in its slice."""
+    """Return the target port of each entry point in a node's EndpointSlice."""
     front = piece["metadata"]["labels"][SERVICE_NAME]
     return {
         Entry(front, int(each["name"].removeprefix("port-"))): each["port"]
@@ -114,13 +118,17 @@ def node_of(piece: Object) -> str:
 
 
 def is_node_slice(piece: Object) -> bool:
-    """Tenants can put the same label on their own slices, so the namespace counts too."""
+    """Whether an EndpointSlice registers a node's HAProxy.
+
+    The namespace is checked as well as the label, because tenants can put the same label on their
+    own slices.
+    """
     labels = piece["metadata"].get("labels") or {}
     return meta.namespace(piece) == NAMESPACE and labels.get(_MANAGED_BY) == _MANAGER
 
 
 def index(piece: Object) -> list[str]:
-    """Index nodes' slices under ALL and under the name of their Service."""
+    """Return the informer index keys of a node's EndpointSlice: `ALL` and its Service's name."""
     return [ALL, piece["metadata"]["labels"][SERVICE_NAME]] if is_node_slice(piece) else []
 
 
@@ -133,7 +141,10 @@ def with_readiness(piece: Object, *, ready: bool) -> Object | None:
 
 
 def addresses(front: Object | None, slices: Iterable[Object]) -> list[Object]:
-    """Return a front Service's addresses as Ingress status, or none if no slice is ready."""
+    """Return the load balancer addresses of an HAProxy Service, in Ingress status format.
+
+    The list is empty if no endpoint is ready.
+    """
     served = (each for piece in slices for each in piece["endpoints"] or ())
     if front is None or not any(each["conditions"].get("ready") for each in served):
         return []

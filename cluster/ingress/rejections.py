@@ -16,8 +16,11 @@ Check = Callable[[Plan], Awaitable[str]]
 
 
 class RejectedObjects:
-    """The routes of a rejected object respond with 503, so that their requests cannot reach a less
-    protected route. They are dropped only if HAProxy rejects that form too."""
+    """Tracks the objects that HAProxy rejects, and removes them from plans.
+
+    The routes of a rejected object respond with 503, so that their requests cannot reach a less
+    protected route. They are dropped entirely only if HAProxy also rejects the 503 routes.
+    """
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._secrets = Rejections[str](now)
@@ -45,7 +48,10 @@ class RejectedObjects:
         return replace(plan, routes=routes, certificates=certificates)
 
     async def find(self, plan: Plan, check: Check) -> bool:
-        """Bisect a plan that HAProxy has rejected. Return whether more objects are left out now."""
+        """Bisect a rejected plan to find the offending objects.
+
+        Return whether there are new ones.
+        """
         left = self.leave_out(plan)
         secrets = await _rejected_secrets(left, check)
         self._secrets.add(secrets, lambda key: _pem(plan, key))
@@ -72,7 +78,10 @@ async def _rejected_secrets(plan: Plan, check: Check) -> dict[str, str]:
 
 
 async def _rejected_owners(plan: Plan, check: Check) -> dict[Owner, str]:
-    """Routes are checked without TLS, so that the result does not depend on certificates."""
+    """Find the objects whose routes HAProxy rejects.
+
+    The routes are checked without TLS, so that the result does not depend on certificates.
+    """
     plain = dict.fromkeys(plan.entries, False)
     routes: Mapping[Owner, list[Route]] = plan.routes_by_owner
 

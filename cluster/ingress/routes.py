@@ -1,4 +1,4 @@
-"""The common route model for Ingresses and HTTPRoutes. Pure."""
+"""The common route model for Ingresses and HTTPRoutes. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Owner(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """An entry point for requests: a port of the front Service with this name."""
+    """An entry point for requests: a port of the Service named `front`, which exposes HAProxy."""
 
     front: str
     port: int
@@ -43,10 +43,10 @@ class ServicePort(NamedTuple):
 
 @dataclass(frozen=True)
 class Match:
-    """The conditions on a request, all of which must hold.
+    """The conditions that a request must meet to match a route.
 
-    `host` is a name, `*.NAME`, or "" for any host. With `deep`, the wildcard also matches several
-    labels. `path` is a prefix of whole segments, or the whole path with `exact`.
+    `host` is a name, `*.NAME`, or "" for any host. If `deep` is set, the wildcard can match several
+    labels. `path` is a prefix of whole path segments, or the whole path if `exact` is set.
     """
 
     host: str = ""
@@ -84,7 +84,7 @@ class Redirect:
 
 @dataclass(frozen=True)
 class Rewrite:
-    """Replaces the request's `host` and `path`. With `prefix`, only that part is replaced."""
+    """Replaces a request's host and path. If `prefix` is set, only that path prefix is replaced."""
 
     host: str = ""
     path: str = ""
@@ -113,7 +113,7 @@ class RedirectTo:
 
 @dataclass(frozen=True)
 class PatternRewrite:
-    """Rejects a path that does not match. Replaces the path with `target` if there is one."""
+    """Rejects requests whose path does not match `pattern`, and rewrites it to `target` if set."""
 
     pattern: str
     target: str = ""
@@ -121,7 +121,7 @@ class PatternRewrite:
 
 @dataclass(frozen=True)
 class SourceRanges:
-    """Allows only, or denies, the clients in these ranges."""
+    """An allowlist or a denylist of client CIDRs."""
 
     ranges: tuple[str, ...]
     allow: bool
@@ -129,7 +129,7 @@ class SourceRanges:
 
 @dataclass(frozen=True)
 class BasicAuth:
-    """`users`: names with their password hashes."""
+    """HTTP basic authentication. `users` holds pairs of a user name and a password hash."""
 
     realm: str
     users: tuple[tuple[str, str], ...]
@@ -148,7 +148,10 @@ Action = (
 
 @dataclass(frozen=True)
 class Backend:
-    """The actions for a request and its Service. Without a Service, an action responds."""
+    """The actions to apply to a request, and the Service to forward it to.
+
+    If there is no Service, one of the actions must produce the response.
+    """
 
     service: ServicePort | None = None
     actions: tuple[Action, ...] = ()
@@ -159,10 +162,10 @@ class Backend:
 
 @dataclass(frozen=True)
 class Route:
-    """A match and its weighted backends.
+    """A request match and its weighted backends.
 
-    `age` is the object's creation time and name; the older of two equal matches wins. A route with
-    `last` applies only if no other route matches.
+    `age` is the owner's creation time and name. If two routes have the same match, the older one
+    wins. A route with `last` set applies only if no other route matches.
     """
 
     entry: Entry
@@ -175,7 +178,7 @@ class Route:
 
 @dataclass(frozen=True)
 class Certificate:
-    """A certificate that an entry presents to clients that ask for one of `names`."""
+    """A TLS certificate that an entry point presents when the SNI name is one of `names`."""
 
     entry: Entry
     secret: str
@@ -200,7 +203,10 @@ _CLOSED = Backend(actions=(Reply(503, "This route is not served. See the events 
 
 
 def closed(route: Route) -> Route:
-    """Return a route that responds with 503 to at least the same requests."""
+    """Return a replacement route that responds with 503 to all of this route's requests.
+
+    The replacement may match additional requests.
+    """
     pattern = route.match.pattern and patterns.literal_prefix(route.match.pattern)
     return replace(route, match=replace(route.match, pattern=pattern), backends=((1, _CLOSED),))
 
@@ -211,9 +217,10 @@ def ordered(routes: Iterable[Route]) -> list[Route]:
 
 
 def _rank(route: Route) -> tuple[object, ...]:
-    """Rank by the most specific host and then the longest path, as both APIs require.
+    """Return a route's sort key: most specific host first, then longest path.
 
-    An exact path is as long as the request's path, so no matching prefix is longer.
+    Both Ingress and the Gateway API require this order. An exact match needs no special case for
+    length, because no matching prefix can be longer.
     """
     match = route.match
     path = match.path.rstrip("/") if not match.exact else match.path
@@ -223,7 +230,10 @@ def _rank(route: Route) -> tuple[object, ...]:
 
 
 def certificates_in_order(found: Iterable[Certificate]) -> list[Certificate]:
-    """Give each name to the oldest object that claims it. The default certificate comes first."""
+    """Assign each host name to the oldest certificate that claims it.
+
+    In the result, the default certificate comes first.
+    """
     taken: set[tuple[Entry, str]] = set()
     kept = []
     for each in sorted(found, key=lambda one: (one.age, not one.default)):

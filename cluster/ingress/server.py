@@ -67,7 +67,10 @@ class IngressProxySettings:
 
 @dataclass(frozen=True)
 class _LoadedConfiguration:
-    """The loaded configuration. `wanted` is the requested one, without endpoints."""
+    """The configuration that HAProxy is running.
+
+    `wanted` is the configuration that was requested, excluding endpoints.
+    """
 
     wanted: object
     attempt: Attempt
@@ -176,7 +179,7 @@ class IngressProxy:
         )
 
     async def _attempt(self, plan: Plan) -> Attempt:
-        """Build an attempt that keeps the inner ports that other nodes already know."""
+        """Build a configuration for a plan, keeping the target ports that are already published."""
         settings = self._settings
         slices = await self._sources.registered(settings.node_name)
         known = {entry: port for each in slices.values() for entry, port in entries(each).items()}
@@ -224,8 +227,11 @@ class IngressProxy:
                 return
 
     def _tell(self) -> None:
-        """Record events and reports. A failure that no single object causes gives all objects an
-        event, but no report: other nodes or the previous configuration serve them."""
+        """Report problems with the served objects, as events and as status reports.
+
+        A failure that no single object causes is recorded as an event on every object, but not in
+        their status, because other nodes or the previous configuration still serve them.
+        """
         sources, node = self._sources, self._settings.node_name
         problems = [*sources.problems]
         reports = {
@@ -247,7 +253,7 @@ class IngressProxy:
         self._problems.replace("plan", problems)
 
     async def _register(self) -> None:
-        """Write the node's slice for each front Service, and recreate it if it was deleted."""
+        """Create or update this node's EndpointSlice for each Service that exposes HAProxy."""
         known = await self._sources.registered(self._settings.node_name)
         for address in ip_families.each(self._settings.address):
             answered = self._loaded.attempt.answered(address) if self._loaded else {}
@@ -260,7 +266,7 @@ class IngressProxy:
                     await self._write(wanted, known)
 
     async def _write(self, wanted: Object, known: Collection[str]) -> None:
-        """Apply a slice if it changed or is not among the existing slices in `known`."""
+        """Apply an EndpointSlice if it has changed or is missing from `known`."""
         assert self._client is not None
         name = wanted["metadata"]["name"]
         if wanted == self._registered.get(name) and name in known:

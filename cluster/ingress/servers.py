@@ -1,4 +1,7 @@
-"""Assigns endpoints to HAProxy server slots, which can change without a reload. Pure."""
+"""Assigns endpoints to HAProxy server slots, which can change without a reload.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,10 @@ SERVERS_MAX = 20_000
 
 
 def placed(known: Places, wanted: Sequence[Endpoint]) -> Places:
-    """Assign endpoints to slots. Existing endpoints keep theirs, and slots grow as needed."""
+    """Assign endpoints to HAProxy server slots.
+
+    Existing endpoints keep their slots, and more slots are added if needed.
+    """
     before, after = set(known), set(wanted)
     new = iter([each for each in wanted if each not in before])
     kept = [each if each in after else next(new, None) for each in known]
@@ -32,9 +38,9 @@ def placed(known: Places, wanted: Sequence[Endpoint]) -> Places:
 def within_limit(
     found: Mapping[ServicePort, Sequence[Endpoint]], backends: Mapping[ServicePort, int]
 ) -> dict[ServicePort, Sequence[Endpoint]]:
-    """Cut the longest endpoint lists of a namespace that needs more than `SERVERS_MAX` servers.
+    """Truncate the longest endpoint lists in any namespace that exceeds `SERVERS_MAX` servers.
 
-    `backends`: the number of backends that use each port.
+    `backends` holds the number of HAProxy backends that use each Service port.
     """
     demands: dict[str, list[int]] = defaultdict(list)
     for port, endpoints in found.items():
@@ -50,7 +56,7 @@ def all_placed(
 
 
 def emptied(known: Mapping[ServicePort, Places]) -> dict[ServicePort, Places]:
-    """Return the same slots, all free. HAProxy must be reloaded when this result changes."""
+    """Return the slot layout without endpoints. A change in this layout requires a reload."""
     return {port: (None,) * len(places) for port, places in known.items()}
 
 

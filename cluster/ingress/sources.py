@@ -41,7 +41,7 @@ class Sources:
         """Why objects respond with 503, where only a node can know that."""
 
     async def plan(self) -> Plan:
-        """Return the plan. It is the same object as long as only endpoints change."""
+        """Return the current plan. If only endpoints have changed, the same object is returned."""
         if self._outdated:
             self._outdated = False
             try:
@@ -87,7 +87,10 @@ class Sources:
         return plan
 
     async def _known(self, ours: Iterable[Object]) -> ReferenceTargets:
-        """Opaque Secrets are watched only once an Ingress uses basic authentication."""
+        """Return the Services and Secrets that these Ingresses can refer to.
+
+        Opaque Secrets are watched only once an Ingress uses basic authentication.
+        """
         self._password_secrets = {*filter(None, map(nginx.secret_key, ours))}
         if self._password_secrets and self._passwords is None:
             self._passwords = self._informers.of("secrets", f"type={nginx.SECRET_TYPE}")

@@ -37,7 +37,7 @@ class MetricsApi:
         """Whether an API server has fetched discovery, after which it routes requests here."""
 
     async def handle(self, request: Request) -> Response:
-        """Handle a request. Every error becomes a response."""
+        """Handle a request, converting any exception into an error response."""
         try:
             return await self._answer(request)
         except Exception as error:

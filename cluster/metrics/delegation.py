@@ -20,16 +20,19 @@ REVIEWS = resources.find("authorization.k8s.io/v1/subjectaccessreviews")
 
 
 class Delegation:
-    """Checks requests and caches decisions for a few seconds. Raises ApiError and ClientError."""
+    """Authenticates and authorizes requests, caching decisions for a few seconds.
+
+    Methods can raise ApiError and ClientError.
+    """
 
     def __init__(self, client: Client, seams: Seams, request_header: Mapping[str, Any]) -> None:
-        """For `request_header`, see `FrontProxyAuthenticator`."""
+        """Set up delegated auth. `request_header` configures the `FrontProxyAuthenticator`."""
         self._client, self._clock = client, seams.clock
         self._front = FrontProxyAuthenticator(request_header)
         self._known: dict[Attributes, tuple[float, bool]] = {}
 
     async def identify(self, request: Request) -> User:
-        """Return the user that the front proxy authenticated. Raises a 401 otherwise."""
+        """Return the user that the front proxy authenticated, or raise a 401 error."""
         user = await self._front.identify(request)
         if user is None:
             raise status.unauthorized()

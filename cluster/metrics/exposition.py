@@ -1,4 +1,7 @@
-"""Parses the subset of the Prometheus text format that kubelets write. Pure."""
+"""Parses the subset of the Prometheus text format that kubelets write.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The names, schemas, table columns and objects of NodeMetrics and PodMetrics. Pure."""
+"""The names, schemas, table columns and objects of NodeMetrics and PodMetrics.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

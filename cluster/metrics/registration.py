@@ -22,11 +22,11 @@ STARTED = "raykube.io/started-at"
 
 
 def objects(host: str, port: int, started: str) -> list[tuple[str, Object]]:
-    """Return the (resource, object) pairs to apply.
+    """Return the (resource, object) pairs that register the metrics server.
 
-    `started` is the server's start time. It changes the endpoints on each restart, so that API
-    servers check the server immediately. The APIService matches upstream's add-on, so applying the
-    add-on's manifest causes no conflict.
+    `started` is the server's start time. It changes the endpoints on each restart, which makes API
+    servers recheck the server's availability immediately. The APIService is the same as that of the
+    upstream metrics-server, so applying the upstream manifest causes no conflict.
     """
     api_service = {
         "service": {"name": NAME, "namespace": NAMESPACE, "port": 443},
@@ -66,9 +66,10 @@ def _object(resource: str, name: str, labels: dict[str, str], rest: Object) -> O
 
 
 async def unregister(client: Client) -> list[str]:
-    """Delete the objects that no other manager has written to, and return the names of the rest.
+    """Delete the metrics server's registration objects, and return the names of any that remain.
 
-    An APIService without a server breaks discovery, and thereby the deletion of namespaces.
+    Objects that another field manager has modified are kept. Unregistering matters because an
+    APIService without a server breaks API discovery, which blocks namespace deletion.
     """
     kept = []
     for resource, obj in reversed(objects("", 0, "")):
@@ -92,7 +93,10 @@ def _managers(obj: Object) -> set[str]:
 
 
 class Registration:
-    """Recreates the objects when they are deleted, but keeps changes that users make to them."""
+    """Keeps the metrics server's Service and APIService in place.
+
+    Deleted objects are recreated, but changes by users are preserved.
+    """
 
     def __init__(self, client: Client, seams: Seams, wanted: list[tuple[str, Object]]) -> None:
         self._client, self._seams, self._wanted = client, seams, wanted

@@ -1,4 +1,7 @@
-"""Keeps the last two samples of each node and container and computes their usage. Pure."""
+"""Keeps the last two samples of each node and container and computes their usage.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ class Point:
 
 @dataclass(frozen=True, slots=True)
 class WindowUsage:
-    """The usage between two samples that are `window_s` apart. The later one is from `at_s`."""
+    """The resource usage over a window of `window_s` seconds that ends at `at_s`."""
 
     cores: float
     memory_bytes: int
@@ -47,7 +50,10 @@ class NodeSamples:
 
 
 def measured(samples: Iterable[Sample], now_s: float) -> dict[str, NodeSamples]:
-    """Group samples by their node label ("" without one). `now_s` is the default timestamp."""
+    """Group samples by their `node` label, using "" for samples that have none.
+
+    `now_s` is the timestamp for samples without one.
+    """
     found: dict[tuple[str, str, str, str], dict[str, Sample]] = {}
     for sample in samples:
         owner, _, what = sample.name.partition("_")
@@ -92,14 +98,14 @@ def used(last: Point, before: Point | None) -> WindowUsage | None:
 
 
 class Samples:
-    """Samples by node, so that removing a node also removes its pods."""
+    """Stores the last two scrapes of each node, including the samples of its pods."""
 
     def __init__(self) -> None:
         self._last: dict[str, NodeSamples] = {}
         self._before: dict[str, NodeSamples] = {}
 
     def put(self, node: str, found: NodeSamples) -> None:
-        """Store a scrape. A repeated sample, which the kubelet has cached, is ignored."""
+        """Store the result of a scrape, unless it repeats a sample that the kubelet had cached."""
         last = self._last.get(node)
         if last is not None and last.node and found.node:
             if found.node.at_s - last.node.at_s < MIN_WINDOW_S:
@@ -120,7 +126,7 @@ class Samples:
         return used(last.node, before.node) if now_s - last.node.at_s < STALE_S else None
 
     def pods(self, now_s: float) -> Iterator[tuple[PodKey, dict[str, WindowUsage]]]:
-        """Yield the usage of the pods whose containers all have a result."""
+        """Yield the usage of each pod for which the usage of all containers is known."""
         for node, last in self._last.items():
             old = self._before.get(node) or NodeSamples()
             for key, points in last.containers.items():

@@ -70,7 +70,7 @@ class Scraper:
         samples: Samples,
         resolution_s: float,
     ) -> None:
-        """`tls` holds the client certificate for kubelets."""
+        """Create the scraper. `tls` holds the client certificate for connecting to kubelets."""
         self._seams, self._tls, self._samples = seams, tls, samples
         self._resolution_s = resolution_s
         self._nodes: dict[str, _ScrapeTarget] = {}
@@ -132,7 +132,10 @@ class Scraper:
             await self._pause()
 
     async def _pause(self) -> None:
-        """Wait for the next round, or less if a node has just been added."""
+        """Wait until the next scrape is due.
+
+        The wait is shortened if a node has just been added.
+        """
         soon = min(FIRST_S, self._resolution_s)
         if self.rounds < 2:
             await self._seams.clock.sleep(soon)

@@ -69,7 +69,9 @@ class MetricsServer:
         self._tasks.keep("registration", self._registration.run)
 
     async def health(self) -> Health:
-        """Report ready once an API server has discovered this server or another replaces it."""
+        """Report ready once an API server has discovered this server, or another server has taken
+        over its APIService.
+        """
         facts = {"nodes": self._scraper.nodes, "scrapes": self._scraper.rounds}
         ready = self._api.found or self._registration.replaced
         return Health(ready, "" if ready else "metrics: not registered yet", facts)

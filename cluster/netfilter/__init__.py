@@ -1,5 +1,5 @@
-"""Access to the host's kernel networking, for nodes and proxies.
+"""Low-level access to the host's kernel networking, for kubelets and proxies.
 
-This package handles links, addresses, routes, nftables, iptables, IPVS and connection tracking. The
-meaning of the rules is defined elsewhere.
+This package handles links, addresses, routes, nftables, iptables, IPVS and connection tracking. Its
+callers decide which rules to install.
 """

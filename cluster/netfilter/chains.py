@@ -12,7 +12,7 @@ from cluster.netfilter.objects import Objects, union
 
 
 class Chains(IncrementalRules):
-    """The chains of one owner. `base` holds the rules that always exist.
+    """The iptables chains that belong to one owner. `base` holds the rules that always exist.
 
     All chain names start with `iptables.prefix(name)`.
     """
@@ -31,7 +31,7 @@ class Chains(IncrementalRules):
         await command.restore(self._whole(saved, every), self._family)
 
     async def check(self, every: Objects) -> str:
-        """Try these objects without affecting traffic. Return the error, or ""."""
+        """Validate these rules without affecting traffic. Return an error message, or ""."""
         return await command.check(*command.restoring(self._family), text=self._whole("", every))
 
     def _whole(self, saved: str, every: Objects) -> str:

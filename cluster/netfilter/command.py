@@ -85,9 +85,9 @@ async def change(text: str) -> None:
 
 
 async def check(*command: str, text: str) -> str:
-    """Run the command in a temporary network namespace. Return its error, or "".
+    """Run a command in a temporary network namespace, and return its error message or "".
 
-    The kernel itself judges the rules, and no traffic is affected.
+    This lets the kernel validate rules without affecting any traffic.
     """
     return await asyncio.to_thread(run, "unshare", "--net", *command, text=text)
 

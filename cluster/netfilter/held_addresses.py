@@ -1,6 +1,7 @@
-"""Assigns Service addresses that no host owns to a link, so that the node can serve them.
+"""Adds Service addresses to a network interface, so that the node can bind to them.
 
-The link is named after the node's pod CIDR, so that node cleanup can find it.
+Only addresses that the host does not already have are added. The interface is named after the
+node's pod CIDR, so that node cleanup can find it.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ def release(pods: str) -> None:
 
 
 class HeldAddresses:
-    """The addresses held by the node with this pod CIDR. The link is created on first use."""
+    """The Service addresses that one node has added to its interface.
+
+    The node is identified by its pod CIDR, and the interface is created on first use.
+    """
 
     def __init__(self, pods: str) -> None:
         self._name = link_name(pods)
@@ -44,9 +48,9 @@ class HeldAddresses:
         self._known: Set[str] = frozenset()
 
     def keep(self, wanted: Set[str]) -> None:
-        """Hold the given addresses that the host lacks, and no others. Raises OSError.
+        """Add the `wanted` addresses that the host lacks, and remove those no longer wanted.
 
-        An address that the kernel rejects is skipped, and tried again by the next call.
+        An address that the kernel rejects is skipped, and retried on the next call. Raises OSError.
         """
         if self._held is None:  # A previous run of the node may have left addresses.
             there = [*interfaces.addresses(), *interfaces.addresses_ipv6()]
@@ -57,7 +61,7 @@ class HeldAddresses:
         self._held, self._known = self._held - gone | new - rejected, wanted - rejected
 
     def _change(self, gone: Set[str], new: Set[str]) -> set[str]:
-        """Return the new addresses that the kernel rejects."""
+        """Remove and add addresses, and return the new addresses that the kernel rejected."""
         rejected = set()
         with Netlink() as own:
             index = _made(own, self._name)
@@ -73,10 +77,10 @@ class HeldAddresses:
 
 
 def _missing(addresses: Set[str]) -> set[str]:
-    """Return the addresses that cannot be bound yet.
+    """Return the addresses that this node must add before it can bind to them.
 
-    For IPv6 a local route is not enough, and an address that another node holds disappears with
-    that node.
+    For IPv6, a local route is not enough. An IPv6 address that another node has added also counts
+    as missing, because it disappears with that node.
     """
     ipv6 = {each for each in addresses if ":" in each}
     if ipv6:
@@ -97,7 +101,7 @@ def _is_here(address: str) -> bool:
 
 
 def _made(own: Netlink, name: str) -> int:
-    """Create the link if needed and return its index. It stays down, which suffices."""
+    """Create the interface if needed and return its index. It need not be brought up."""
     try:
         return own.index(name)
     except OSError as error:
@@ -113,7 +117,7 @@ def _made(own: Netlink, name: str) -> int:
 
 
 def _add_cable(own: Netlink, name: str) -> None:
-    """Add a veth pair. Not every kernel has dummy links, but all that run pods have veth."""
+    """Add a veth pair as a substitute for a dummy interface, which some kernels lack."""
     here = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
     try:
         own.add_pair(name, f"{name}-", here, _MTU)

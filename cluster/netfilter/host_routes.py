@@ -41,13 +41,13 @@ def table_ipv6() -> list[HostRoute[IPv6Network]]:
 
 
 def _parse_ipv6(columns: list[str]) -> HostRoute[IPv6Network]:
-    """Parse the columns: destination, prefix length, ..., flags, link."""
+    """Parse a line of /proc/net/ipv6_route: destination, prefix length, flags and interface."""
     to = IPv6Network((bytes.fromhex(columns[0]), int(columns[1], 16)))
     flags = int(columns[-2], 16)
     return HostRoute(columns[-1], to, bool(flags & _ADVERTISED), not flags & (_LOCAL | _GATEWAY))
 
 
 def _parse(columns: list[str]) -> HostRoute[IPv4Network]:
-    """Parse the columns: link, destination, ..., mask. Numbers are in host byte order."""
+    """Parse a line of /proc/net/route, whose addresses are in host byte order."""
     address, mask = (int(columns[place], 16) for place in (1, 7))
     return HostRoute(columns[0], IPv4Network((address.to_bytes(4, "little"), mask.bit_count())))

@@ -11,17 +11,21 @@ log = logging.getLogger(__name__)
 
 
 class IncrementalRules:
-    """A rule set that outlives the process that wrote it."""
+    """The base class of kernel rule sets that are updated incrementally.
+
+    The rules stay in the kernel after the process exits.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
         self._is_made = False
 
     async def change(self, old: Objects, new: Objects, every: Callable[[], Objects]) -> None:
-        """Replace `old` with `new`. On OSError, the previous rules stay in effect.
+        """Replace the rules in `old` with those in `new`.
 
-        `every` returns the resulting full set. It is written the first time, after a failure, and
-        after another program has flushed the host's rules.
+        `every` returns the complete resulting rule set. It is written in full on the first call,
+        after a failure, and after another program has flushed the host's rules. If OSError is
+        raised, the previous rules stay in effect.
         """
         if self._is_made:
             self._is_made = False
@@ -36,7 +40,11 @@ class IncrementalRules:
         self._is_made = True
 
     async def _alter(self, old: Objects, new: Objects) -> None:
-        """Apply a difference, even an empty one. Raises OSError if the rules have been removed."""
+        """Apply an incremental change.
+
+        Even for an empty change, this raises OSError if the rules have been removed from the
+        kernel.
+        """
         raise NotImplementedError
 
     async def _make(self, every: Objects) -> None:

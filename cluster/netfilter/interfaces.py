@@ -26,7 +26,7 @@ def addresses_ipv6() -> list[tuple[str, str]]:
 
 
 def _parse_ipv6(line: str) -> tuple[str, str]:
-    """Parse a line of if_inet6, which starts with the address and finishes with the interface."""
+    """Parse a line of /proc/net/if_inet6 into (interface, address)."""
     address, *_, link = line.split()
     return link, str(IPv6Address(bytes.fromhex(address)))
 

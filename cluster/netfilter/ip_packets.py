@@ -1,4 +1,4 @@
-"""Reads the addresses, protocol and ports of IPv4 and IPv6 packets. Pure."""
+"""Reads the addresses, protocol and ports of IPv4 and IPv6 packets. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ _IPV6_HEADER_BYTES = 40
 
 
 class Header(NamedTuple):
-    """Addresses are packed. `ports` has the source and destination port, or is empty."""
+    """The parsed IP and transport header of a packet.
+
+    Addresses are in packed form. `ports` holds the source and destination ports, or is empty.
+    """
 
     source: bytes
     destination: bytes

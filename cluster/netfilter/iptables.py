@@ -1,7 +1,8 @@
-"""Generates iptables-restore input for our chains, leaving other chains alone. Pure.
+"""Generates iptables-restore input for raykube's chains, leaving other chains alone.
 
-Chains are described as `Objects`. A chain that many Services add rules to is a map from match
-conditions to targets. Chain names start with their table: `nat/NAME`.
+Chains are described as `Objects`. A chain to which many Services add rules is represented as a map
+from match conditions to targets. Chain names are prefixed with their table, as in `nat/NAME`. This
+module performs no I/O.
 """
 
 from __future__ import annotations
@@ -32,17 +33,20 @@ def prefix(owner: str) -> str:
 
 
 def first(name: str) -> str:
-    """Mark a chain name so that its hook comes before the hooks of unmarked chains."""
+    """Mark a chain name so that the jump to it is placed before the jumps to unmarked chains."""
     return name + _FIRST
 
 
 def changes(old: Objects, new: Objects, hooks: Collection[Hook]) -> str:
-    """Return iptables-restore input for a change. Applying it fails if a hook is missing."""
+    """Return the iptables-restore input for a change. It fails if one of the `hooks` is missing."""
     return _text(old, new, {hook: _check(hook) for hook in hooks})
 
 
 def creation(saved: str, own: str, every: Objects, hooks: Collection[Hook]) -> str:
-    """Return input that replaces all chains with the prefix `own`, given iptables-save output."""
+    """Return iptables-restore input that replaces all chains with the prefix `own`.
+
+    `saved` is the current output of iptables-save.
+    """
     rules = list(_rules(saved))
     missing = {
         hook: _insertion(hook, rules) for hook in hooks if (*hook[:2], f"-j {hook.to}") not in rules
@@ -51,7 +55,10 @@ def creation(saved: str, own: str, every: Objects, hooks: Collection[Hook]) -> s
 
 
 def removal(saved: str, own: str) -> str:
-    """Return input that deletes the chains with this prefix and their hooks, or "" if none."""
+    """Return iptables-restore input that deletes the chains with the prefix `own`.
+
+    The jumps to these chains are deleted too. The result is "" if there are no such chains.
+    """
     rules = list(_rules(saved))
     present = _present(rules, own)
     hooks = {
@@ -81,10 +88,10 @@ def _present(rules: Iterable[tuple[str, str, str]], own: str) -> Objects:
 
 
 def _check(hook: Hook) -> str:
-    """Return commands that verify a hook.
+    """Return iptables commands that fail unless the jump to our chain exists.
 
-    A hook that must be first is moved to the front, because nodes that start at the same time do
-    not see each other's hooks.
+    A jump that must come first is also moved to the front, because nodes that start at the same
+    time do not see each other's jumps.
     """
     if hook.to.endswith(_FIRST):
         return f"-D {hook.chain} -j {hook.to}\n-I {hook.chain} 1 -j {hook.to}"
@@ -92,7 +99,10 @@ def _check(hook: Hook) -> str:
 
 
 def _insertion(hook: Hook, rules: Iterable[tuple[str, str, str]]) -> str:
-    """Insert a hook before other programs' rules. Docker's match its ports on all addresses."""
+    """Return the command that inserts a jump to our chain before other programs' rules.
+
+    The order matters because Docker's rules match its published ports on all addresses.
+    """
     there = [rule for table, chain, rule in rules if (table, chain) == hook[:2] and rule]
     firsts = [at for at, rule in enumerate(there, 1) if rule.endswith(_FIRST)]
     place = 1 if hook.to.endswith(_FIRST) else 1 + max(firsts, default=0)

@@ -1,4 +1,7 @@
-"""Compares the kernel's IPVS virtual servers with the desired ones and plans changes. Pure."""
+"""Compares the kernel's IPVS virtual servers with the desired ones and plans changes.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ def _address(text: str) -> tuple[str, int]:
 
 
 def leading_to(pods: str, table: Table) -> Table:
-    """Return our virtual servers: those with no real servers outside this pod CIDR."""
+    """Return the virtual servers whose real servers are all inside this pod CIDR."""
     ours = IPv4Network(pods)
     return {
         virtual: reals
@@ -89,7 +92,11 @@ def steps(there: Table, wanted: Mapping[Virtual, Collection[Real]]) -> Iterator[
 
 
 def _retire(virtual: Virtual, reals: Mapping[Real, Use]) -> Iterator[Step]:
-    """Remove real servers gracefully: TCP connections drain, UDP servers go immediately."""
+    """Yield the steps that remove real servers gracefully.
+
+    A TCP server gets weight 0 until its connections have drained, and a UDP server is removed
+    immediately.
+    """
     for real, use in reals.items():
         if virtual.protocol == "UDP" or not use.connections:
             yield Step("del", virtual, real)

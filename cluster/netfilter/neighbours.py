@@ -19,7 +19,7 @@ _ALLOWED = "/proc/sys/net/ipv6/conf/{}/proxy_ndp"
 
 
 def set_proxied(wanted: Iterable[str], pool: Sequence[str]) -> None:
-    """Announce exactly these addresses among those in the pool's ranges. Raises OSError."""
+    """Set the proxy NDP entries for the pool's ranges to exactly `wanted`. Raises OSError."""
     ranges = [IPv6Network(each) for each in ip_families.among(pool, IPV6)]
     if not ranges:
         return
@@ -41,7 +41,7 @@ def _is_in(address: str, ranges: Iterable[IPv6Network]) -> bool:
 
 
 def _link_of(address: str) -> str:
-    """Return the link whose network contains the address, or "" if a router forwards it here."""
+    """Return the interface whose subnet contains the address, or "" if the address is routed."""
     own = [
         route
         for route in host_routes.table_ipv6()

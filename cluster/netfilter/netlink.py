@@ -48,7 +48,7 @@ class Socket(socket.socket):
         return response
 
     def change(self, kind: int, body: bytes, flags: int = 0, ignore: Container[int] = ()) -> None:
-        """Request a change and wait for the result. `ignore` has the harmless error numbers."""
+        """Request a change and wait for the acknowledgement. Errnos in `ignore` are not raised."""
         self.request(kind, body, flags | _ACK)
         for _, response in self.messages():
             check(response, ignore)
@@ -65,7 +65,7 @@ class Socket(socket.socket):
 
 
 def check(body: bytes, ignore: Container[int] = ()) -> None:
-    """Raise the OSError in an ERROR or DONE message, unless its number is 0 or in `ignore`."""
+    """Raise OSError if an ERROR or DONE message has an errno that is not in `ignore`."""
     (code,) = struct.unpack_from("=i", body)
     if code and -code not in ignore:
         raise OSError(-code, os.strerror(-code))

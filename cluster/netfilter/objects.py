@@ -1,4 +1,7 @@
-"""The objects of an nftables table, and the commands that apply a difference. Pure."""
+"""Represents the contents of an nftables table, and generates commands for changes to it.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,10 @@ Element = tuple[str, str]
 
 @dataclass(frozen=True)
 class Objects:
-    """Part of a table.
+    """A collection of nftables elements, chains and sets.
 
-    `elements` holds the value of each map element ("" in sets), `chains` the rules of each chain,
-    and `sets` the declaration of each set.
+    `elements` holds the value of each map element, or "" for a set element. `chains` holds the
+    rules of each chain, and `sets` holds the declaration of each set.
     """
 
     elements: Mapping[Element, str] = field(default_factory=dict)
@@ -36,7 +39,11 @@ def union(parts: Iterable[Objects]) -> Objects:
 
 
 def commands(table: str, old: Objects, new: Objects, family: Family = V4) -> str:
-    """Return one transaction. It creates objects before their use and deletes them after it."""
+    """Return the nft commands that change `old` to `new` in one transaction.
+
+    Objects are created before they are referenced, and deleted after their last reference is
+    removed.
+    """
     return "".join(f"{line}\n" for line in _lines(f"{family.ip} {table}", old, new))
 
 

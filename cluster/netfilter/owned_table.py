@@ -22,9 +22,10 @@ def creation(name: str, content: str) -> str:
 
 
 class OwnedTable:
-    """A table in the network namespace of the creating thread. All methods block.
+    """An nftables table that is tied to this process, in the creating thread's network
+    namespace.
 
-    Raises OSError.
+    All methods block and can raise OSError.
     """
 
     def __init__(self, name: str, content: str) -> None:

@@ -25,7 +25,11 @@ _BUFFER_BYTES = 8 << 20
 
 
 class Packet(NamedTuple):
-    """`link` is the index of the outgoing link in POSTROUTING, and else of the incoming link."""
+    """A packet that is waiting in an NFQUEUE.
+
+    `link` is the index of the outgoing interface in the POSTROUTING hook, and of the incoming
+    interface in other hooks.
+    """
 
     id: int
     hook: int
@@ -41,7 +45,10 @@ def target(number: int) -> str:
 
 
 class PacketQueue:
-    """A queue in this thread's network namespace. Raises OSError if the number is in use."""
+    """An NFQUEUE in this thread's network namespace.
+
+    The constructor raises OSError if the queue number is in use.
+    """
 
     def __init__(self, number: int) -> None:
         self._header = netlink.netfilter_header(resource=number)
@@ -83,7 +90,10 @@ class PacketQueue:
                 netlink.check(body, (errno.ENOENT,))  # ENOENT: the packet's link was removed.
 
     def decide(self, packet_id: int, *, passes: bool, data: bytes = b"", mark: int = 0) -> None:
-        """Accept or drop a packet. `data` and `mark` replace the packet's own if they are given."""
+        """Accept or drop a packet.
+
+        If given, `data` and `mark` replace its contents and its mark.
+        """
         body = attribute(_VERDICT_HEADER, struct.pack("!II", passes, packet_id))
         if mark:
             body += attribute(_MARK, struct.pack("!I", mark))

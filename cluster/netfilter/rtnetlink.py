@@ -1,7 +1,7 @@
-"""Links, addresses and routes of a network namespace, over rtnetlink (RFC 3549; rtnetlink(7)).
+"""Manages links, addresses and routes over rtnetlink (RFC 3549, rtnetlink(7)).
 
-Every pod start needs these calls. This implementation takes 1 ms of CPU per pod and almost no
-memory, while the available libraries take five times as long and 22 MB in every node.
+Every pod start needs these calls. This implementation uses 1 ms of CPU time per pod and almost no
+memory, while the available libraries take five times as long and add 22 MB to every node process.
 """
 
 from __future__ import annotations
@@ -87,7 +87,9 @@ class Netlink:
         return found
 
     def add_pair(self, name: str, peer: str, namespace: int, mtu: int) -> None:
-        """Add a veth pair: `name` here, and `peer` in the namespace with this file descriptor."""
+        """Add a veth pair, with `name` in this namespace and `peer` in `namespace` (a
+        descriptor).
+        """
         other = _LINK.pack(0, 0, 0, 0, 0) + _text(_IFLA_NAME, peer) + _number(_IFLA_MTU, mtu)
         other += _number(_IFLA_NAMESPACE, namespace)
         self._add_link(name, "veth", attribute(_VETH_PEER, other), mtu)
@@ -121,7 +123,7 @@ class Netlink:
         self._socket.change(_NEW_LINK, body)
 
     def add_address(self, address: str, index: int) -> None:
-        """Add a host address (/32 or /128). Its network is defined by routes."""
+        """Add a single address (/32 or /128) to a link, without a subnet route."""
         self._socket.change(_NEW_ADDRESS, _address(address, index), _CREATE | _REPLACE)
 
     def remove_address(self, address: str, index: int) -> None:
@@ -186,7 +188,10 @@ def _packed(address: str) -> bytes:
 
 
 def _address(address: str, index: int) -> bytes:
-    """Encode an address. It is unique, so IPv6 duplicate address detection is skipped."""
+    """Encode an address message.
+
+    IPv6 duplicate address detection is disabled, because the address is known to be unique.
+    """
     packed = _packed(address)
     flags = _IFA_F_NODAD if _family(address) == socket.AF_INET6 else 0
     head = struct.pack("=BBBBI", _family(address), len(packed) * 8, flags, _UNIVERSE, index)

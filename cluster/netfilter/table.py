@@ -41,7 +41,7 @@ class Table(IncrementalRules):
         await self._run(self._whole(every))
 
     async def check(self, every: Objects) -> str:
-        """Try these objects without affecting traffic. Return the error, or ""."""
+        """Validate these objects without affecting traffic. Return an error message, or ""."""
         return await command.check("nft", "-f", "-", text=self._whole(every))
 
     def _whole(self, every: Objects) -> str:

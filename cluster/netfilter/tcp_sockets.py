@@ -1,4 +1,4 @@
-"""Resets TCP connections of the current network namespace, as `ss --kill` (linux/inet_diag.h)."""
+"""Resets TCP connections in the current network namespace, like `ss --kill` (linux/inet_diag.h)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ class Connection(NamedTuple):
 
 
 def reset(is_chosen: Callable[[Connection], bool]) -> None:
-    """Abort the chosen connections: both ends get an error. Raises OSError."""
+    """Reset the TCP connections that `is_chosen` selects. Raises OSError.
+
+    Both ends of each connection get an error.
+    """
     with netlink.Socket(netlink.SOCK_DIAG) as kernel:
         for family in (socket.AF_INET, socket.AF_INET6):
             for socket_id in _list(kernel, family):
@@ -33,7 +36,10 @@ def reset(is_chosen: Callable[[Connection], bool]) -> None:
 
 
 def check_reset() -> None:
-    """Raise OSError if the kernel cannot reset connections. No socket has the id that is tried."""
+    """Raise OSError if the kernel cannot reset TCP connections.
+
+    The check tries to reset a socket that does not exist, so it has no effect.
+    """
     with netlink.Socket(netlink.SOCK_DIAG) as kernel:
         _destroy(kernel, socket.AF_INET, bytes(_ID_BYTES))
 

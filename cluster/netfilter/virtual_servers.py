@@ -34,7 +34,7 @@ def why_not() -> str:
 
 @contextlib.contextmanager
 def _ipvs() -> Iterator[Any]:
-    """Open IPVS with its own event loop, because uvloop does not support netlink sockets."""
+    """Open an IPVS client on a separate event loop, because uvloop lacks netlink support."""
     from pyroute2 import IPVS
 
     with (
@@ -47,7 +47,7 @@ def _ipvs() -> Iterator[Any]:
 def change(
     wanted: Mapping[Virtual, Collection[Real]], pods: str, scheduler: str
 ) -> dict[Virtual, OSError]:
-    """Set the virtual servers of this pod range, and return the ones that the kernel rejects.
+    """Update the virtual servers of a pod CIDR, and return those that the kernel rejected.
 
     Raises OSError if IPVS cannot be used at all.
     """

@@ -16,7 +16,7 @@ _CLIENTS_MAX = 10_000
 
 
 class Balancer:
-    """Selects backends for one frontend. Affinity entries are evicted least recently used first."""
+    """Selects backends for one frontend. Session affinity entries are kept in an LRU cache."""
 
     def __init__(self, rule: Rule, first: int = 0) -> None:
         self.rule = rule

@@ -11,13 +11,16 @@ from cluster.proxy.node_ranges import NodeRanges
 
 
 def kernel_rules(settings: Settings, make: Callable[[NodeRanges], KernelRules]) -> KernelRules:
-    """Return the rules of the only IP family, or a wrapper for both families."""
+    """Create the kernel rules for the cluster's IP family, or a wrapper for dual-stack."""
     made = {ranges.family.name: make(ranges) for ranges in NodeRanges.each(settings)}
     return _ByFamily(made) if len(made) > 1 else next(iter(made.values()))
 
 
 class _ByFamily:
-    """`KernelRules` for two families. After a partial failure, the next change rewrites them."""
+    """Implements `KernelRules` for dual-stack by delegating to one rule set per IP family.
+
+    If a change fails for only one family, the next change rewrites the rules.
+    """
 
     def __init__(self, by_name: Mapping[str, KernelRules]) -> None:
         self._by_name = by_name

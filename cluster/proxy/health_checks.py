@@ -35,7 +35,7 @@ class HealthEndpoint(Protocol):
     def owner(self) -> str: ...
 
     def answer(self, path: str) -> bytes:
-        """Return the complete HTTP response for a path."""
+        """Return the encoded HTTP response for a request path."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class Check:
     endpoints: int
 
     def answer(self, _path: str) -> bytes:
-        """Respond like kube-proxy: 503 without local endpoints."""
+        """Return the health check response, which is 503 if there are no local endpoints."""
         namespace, name = meta.split_key(self.owner)
         service = {"namespace": namespace, "name": name}
         told = {"service": service, "localEndpoints": self.endpoints, "serviceProxyHealthy": True}
@@ -55,7 +55,11 @@ class Check:
 
 
 def of_service(service: Object, slices: Iterable[Object], here: LocalNode) -> dict[Address, Check]:
-    """Return a Service's checks: the node's address covers this node, the host's all its nodes."""
+    """Return a Service's health checks by listening address.
+
+    The check on the node's address counts this node's endpoints. The checks on the host's addresses
+    count those of all nodes on the host.
+    """
     port, name = service["spec"].get("healthCheckNodePort"), meta.key(service)
     if not port or not here.ip or not rules.address_of(service, here.family):
         return {}

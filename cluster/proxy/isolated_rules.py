@@ -1,4 +1,4 @@
-"""Applies the rules of all other Services when the kernel rejects the rules of one Service."""
+"""Keeps one Service's invalid kernel rules from blocking the rules of other Services."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ _Owner = tuple[str, str]
 
 class CheckableRules(KernelRules, Protocol):
     async def check(self, rules: Rules) -> str:
-        """Try the rules without affecting traffic. Return the error, or ""."""
+        """Validate rules without affecting traffic. Return an error message, or ""."""
         ...
 
 
 class IsolatedRules:
-    """Implements `KernelRules` for a tool that accepts or rejects its input as a whole."""
+    """Implements `KernelRules` for a tool that accepts or rejects its whole input, such as nft.
+
+    Rejected rules are identified and left out, so that the others still apply.
+    """
 
     def __init__(self, kernel: CheckableRules) -> None:
         self._kernel = kernel

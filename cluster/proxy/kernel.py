@@ -1,8 +1,8 @@
 """The proxy for modes in which the kernel forwards traffic and preserves client addresses.
 
 The kernel cannot forward traffic from or to 127.0.0.0/8 and ::1, where the API servers of a
-single-host cluster listen, so that traffic uses sockets as in `userspace` mode. The proxy also
-binds the host's ports so that no other program or cluster takes them unnoticed.
+single-host cluster listen. That traffic uses sockets, as in `userspace` mode. The proxy also binds
+the host ports that it serves, so that no other program or cluster can take them unnoticed.
 """
 
 from __future__ import annotations
@@ -35,20 +35,24 @@ class KernelRules(Protocol):
     """The kernel rules of a proxy mode. They outlive the node's process."""
 
     async def change(self, old: Rules, new: Rules, wanted: Rules) -> Rejected | None:
-        """Replace `old` with `new`. `wanted` is the resulting full set.
+        """Replace the rules in `old` with those in `new`. `wanted` is the complete resulting
+        set.
 
         After the node's process restarts, `old` is empty and any leftover kernel rules must be
         removed. This method is also called without a change at least every 30 s, and must then
         restore rules that another program has flushed. See `IncrementalRules`.
 
-        Returns the rejected frontends, if any (see `IsolatedRules`). On OSError, the previous rules
-        stay in effect.
+        Return the rejected frontends, if any (see `IsolatedRules`). If OSError is raised, the
+        previous rules stay in effect.
         """
         ...
 
 
 class KernelProxy:
-    """A kernel proxy. `stop` keeps the rules, so Services work while the node's actor restarts."""
+    """A proxy that programs kernel rules.
+
+    `stop` leaves the rules in place, so Services keep working while the node's actor restarts.
+    """
 
     def __init__(self, seams: Seams, settings: Settings, kernel: KernelRules) -> None:
         self._sockets = UserspaceProxy(seams, connections_max=settings.connections_max)
@@ -63,7 +67,11 @@ class KernelProxy:
         return self._in_force.keys() | self._sockets.frontends
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
-        """Apply the rules. For scale, only changed rules and rules with a socket are examined."""
+        """Apply the rules, and return the frontends that cannot be served.
+
+        To scale to many Services, only changed rules and rules that need a listening socket are
+        examined.
+        """
         changed = self._changed(rules)
         self._listened = without(self._listened, changed) | {
             f: rules[f] for f in changed if f in rules and self._is_listened(f, rules[f])

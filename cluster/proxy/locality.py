@@ -1,7 +1,8 @@
-"""The backends for clients of other nodes when a Service keeps traffic local. Pure.
+"""Chooses backends for clients on other nodes when a Service keeps traffic node-local.
 
 All nodes of a host serve a Service's address, so a client may reach the proxy of another node. The
-pod CIDR that contains the client's address identifies its own node.
+client's own node is identified by the pod CIDR that contains its address. This module performs no
+I/O.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ class Ranges:
     all: Network
 
     def of(self, address: str) -> Network:
-        """Return the node pod CIDR that contains this address. All nodes' CIDRs have one size."""
+        """Return the node pod CIDR that contains an address. All nodes' CIDRs are the same size."""
         return ip_network((address, self.own.prefixlen), strict=False)
 
     def is_elsewhere(self, address: str) -> bool:
@@ -53,7 +54,11 @@ class InClusterBackends:
 
 @dataclass(frozen=True)
 class Locality:
-    """The backends for clients of other nodes: `others` by pod CIDR, and `rest` as the default."""
+    """The backends for clients on other nodes.
+
+    `others` maps a node's pod CIDR to its backends, and `rest` applies to nodes that are not
+    listed.
+    """
 
     ranges: Ranges
     others: Mapping[Network, tuple[Backend, ...]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""The host's external addresses, plus 127.0.0.1 and ::1."""
+"""Lists the IP addresses of the host."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ def every(family: str = IPV4) -> list[str]:
 
 
 def _own(family: str) -> list[tuple[str, str]]:
-    """Return (link, address) pairs, except the addresses that are held for Services."""
+    """Return the host's (interface, address) pairs, excluding addresses added for Services."""
     found = interfaces.addresses() if family == IPV4 else interfaces.addresses_ipv6()
     return [each for each in found if not is_holder(each[0])]

@@ -1,4 +1,4 @@
-"""The pod CIDRs that a node's kernel rules depend on. Pure."""
+"""The pod CIDRs that a node's kernel rules depend on. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cluster.proxy.rules import Rule
 
 @dataclass(frozen=True)
 class NodeRanges:
-    """The CIDRs of one IP family."""
+    """The pod CIDRs of a node, its host and its cluster, for one IP family."""
 
     table: str
     """The name of the node's rules."""
@@ -45,7 +45,7 @@ class NodeRanges:
 
     @property
     def address(self) -> str:
-        """The node's address in `pods`. SNAT to this address routes replies through the node."""
+        """The node's own address in its pod CIDR. SNAT to it routes replies through the node."""
         return str(ip_network(self.pods)[1])
 
     def is_pod(self, address: str) -> bool:

@@ -1,4 +1,4 @@
-"""kube-proxy's own endpoints: its health, which load balancers check, and its mode."""
+"""Serves kube-proxy's own HTTP endpoints, which report its health and its proxy mode."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class OwnHealth:
     owner: str = "kube-proxy"
 
     def answer(self, path: str) -> bytes:
-        """Report health. A node that is being deleted is live but not eligible for new traffic."""
+        """Return the health response.
+
+        A node that is being deleted is reported as live, but not as eligible for new traffic.
+        """
         healthy, now_s = not self.state.problem(), self.state.now_s()
         updated_s = now_s if healthy else self.state.updated_s()
         told = {
@@ -65,7 +68,11 @@ class Mode:
 
 
 def answers(places: Iterable[LocalNode], mode: str, state: State) -> dict[Address, HealthEndpoint]:
-    """Return the endpoints on the node's address and, for one node per host, on the host's."""
+    """Return the proxy's HTTP endpoints by listening address.
+
+    They are served on the node's address. One node per host also serves them on the host's
+    addresses.
+    """
     hosts = [host for here in places for host in _hosts(here)]
     found: dict[Address, HealthEndpoint] = {(host, HEALTH_PORT): OwnHealth(state) for host in hosts}
     return found | {(host, MODE_PORT): Mode(mode) for host in hosts if host in LOCALHOST}

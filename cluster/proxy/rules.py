@@ -1,8 +1,9 @@
-"""Computes the Service addresses that a node serves and their backends. Pure.
+"""Computes the Service addresses that a node serves and their backends.
 
 The rules follow kube-proxy. Only ready endpoints are used, or serving terminating endpoints if none
 is ready. A Local traffic policy restricts them to this node; otherwise topology hints for the node
 or its zone apply. Session affinity is by client address. All proxy modes implement these rules.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -36,8 +37,11 @@ class Frontend(NamedTuple):
 
 
 class Claim(IntEnum):
-    """How an owner got a frontend. The lowest value wins a conflict: addresses and ports that the
-    cluster allocates come before those that users choose."""
+    """The kind of claim that a Service or pod has on a frontend address.
+
+    The lowest value wins a conflict, so addresses and ports that the cluster allocates take
+    precedence over those that users choose.
+    """
 
     ALLOCATED = 0
     LOAD_BALANCER = 1
@@ -80,7 +84,7 @@ class Rule:
 
     @property
     def reachable(self) -> tuple[Backend, ...]:
-        """The backends that any client may reach here. For other nodes' clients, see `locality`."""
+        """All backends that clients may reach through this rule, excluding those in `locality`."""
         return self.backends if self.inside is None else (*self.backends, *self.inside.backends)
 
     def backends_of(self, client: str) -> tuple[Backend, ...]:
@@ -124,7 +128,7 @@ def build(
 def merge(
     owners: Collection[Mapping[Frontend, Rule]],
 ) -> tuple[dict[Frontend, Rule], list[tuple[Frontend, Rule]]]:
-    """Combine the rules of all owners. Also return the rules that lose a conflict."""
+    """Combine the rules of all Services and pods. Also return the rules that lost a conflict."""
     merged: dict[Frontend, Rule] = {}
     overridden = []
     for rules in owners:
@@ -164,7 +168,10 @@ def port_key(port: Object) -> tuple[str, str]:
 
 
 def slices_by_port(slices: Iterable[Object]) -> dict[tuple[str, str], list[Object]]:
-    """Split the slices into slices with one port each, so that many ports take linear time."""
+    """Split EndpointSlices into single-port slices, grouped by port.
+
+    This keeps the cost linear for Services with many ports.
+    """
     found = defaultdict(list)
     for each in slices:
         for port in each.get("ports") or ():
@@ -238,11 +245,11 @@ class _OfPort:
         return replace(rule, locality=_locality(self.found, self.here.ranges, local=local))
 
     def _outside(self, near: Collection[str], address: str = "", *, own_pods: bool = False) -> Rule:
-        """Return the rule for external traffic.
+        """Return the rule for external traffic to a Service port.
 
         `near` holds the nodes that count as local under the `Local` policy. `address` is the
-        Service address, which is also the source address of connections from a host that holds it.
-        With `own_pods`, only this node's pods count as in-cluster clients.
+        Service address, which is also the source address when a host that has this address connects
+        to it. If `own_pods` is set, only this node's pods count as in-cluster clients.
         """
         everywhere = self._rule(self._near())
         if self.service["spec"].get("externalTrafficPolicy") != "Local":
@@ -347,7 +354,8 @@ def _affinity_s(spec: Object) -> float | None:
     return float(settings.get("timeoutSeconds") or AFFINITY_TIMEOUT_S)
 
 
-# A node's rules grouped by owner, so that an update costs only that owner's rules. Pure.
+# The following code groups a node's rules by owner, so that an update recomputes only one owner's
+# rules.
 
 
 class OwnedRules:
@@ -355,7 +363,10 @@ class OwnedRules:
         self._of: dict[str, dict[Frontend, Rule]] = {}
 
     def replace(self, owner: str, rules: Mapping[Frontend, Rule]) -> None:
-        """Set an owner's rules. Unchanged rules keep their identity, which the proxier checks."""
+        """Set the rules of a Service or pod.
+
+        Unchanged rules remain the same objects, because the proxier detects changes by identity.
+        """
         before = self._of.get(owner, {})
         kept = {f: before[f] if before.get(f) == rule else rule for f, rule in rules.items()}
         if kept:
@@ -368,7 +379,7 @@ class OwnedRules:
         return merge(self._of.values())
 
 
-# Selects endpoints by the topology hints of EndpointSlices. Pure.
+# The following code selects endpoints by the topology hints of EndpointSlices.
 
 
 def by_topology_hints(endpoints: Sequence[Endpoint], node: str, zone: str) -> Sequence[Endpoint]:

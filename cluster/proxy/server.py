@@ -188,7 +188,9 @@ class Proxy:
         self._rules.replace(_PODS, host_ports)
 
     def _where(self) -> Sequence[LocalNode]:
-        """Describe the node once per IP family of the cluster."""
+        """Return this node's addresses and zone, as one `LocalNode` per IP family of the
+        cluster.
+        """
         ips, pods, zone = _place(self._nodes.get(self._node_name))
         families = ip_families.of_list(self._settings.pods_cidr) or [IPV4]
         return [self._here(family, ips, pods, zone) for family in families]
@@ -210,7 +212,11 @@ class Proxy:
         failed: Mapping[Frontend, OSError],
         overridden: Iterable[tuple[Frontend, Rule]],
     ) -> Iterator[Problem]:
-        """Yield one problem per owner and reason: a Service can have thousands of frontends."""
+        """Yield the problems with frontends that could not be served.
+
+        At most one is reported per owner and reason, because a Service can have thousands of
+        frontends.
+        """
         found: dict[tuple[str, str, str], str] = {}
         for frontend, error in sorted(failed.items()):
             rule, where = desired[frontend], _describe(frontend)

@@ -1,4 +1,7 @@
-"""Leaves out the parts of a Service that cannot be programmed, and reports why. Pure."""
+"""Leaves out the parts of a Service that cannot be programmed, and reports why.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +66,10 @@ def _add_family(
 
 
 def _invalid_ports(slices: Sequence[Object]) -> Iterator[Problem]:
-    """The API server accepts any integer as the port of an EndpointSlice."""
+    """Yield a problem for each EndpointSlice that has an invalid port number.
+
+    The API server accepts any integer as a port.
+    """
     for each in slices:
         numbers = (port.get("port") for port in each.get("ports") or ())
         if invalid := [n for n in numbers if n is not None and not endpoints.is_port(n)]:
@@ -72,7 +78,11 @@ def _invalid_ports(slices: Sequence[Object]) -> Iterator[Problem]:
 
 
 def _excess(service: Object, slices: Sequence[Object], family: str) -> str:
-    """Compute the size before the rules, because ports, addresses and endpoints multiply."""
+    """Return an error message if a Service would need too many rules, or "".
+
+    The size is computed before the rules are built, because it is the product of ports, addresses
+    and endpoints.
+    """
     spec = service["spec"]
     ports = spec.get("ports") or ()
     external = ip_families.among(spec.get("externalIPs") or (), family)
@@ -91,7 +101,11 @@ def _excess(service: Object, slices: Sequence[Object], family: str) -> str:
 
 
 def _unusable(external_ip: str, here: LocalNode) -> str:
-    """The first address in a node's pod range is the node's own, and is a valid external IP."""
+    """Return why an external IP cannot be used, or "" if it can.
+
+    Addresses in the pod CIDR are not allowed, except for the first address of each node's range,
+    which belongs to the node.
+    """
     address, ranges = ip_address(external_ip), here.ranges
     if address.is_multicast:
         return "a multicast address"

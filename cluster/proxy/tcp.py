@@ -31,10 +31,10 @@ class Limit:
 
 
 class Half(asyncio.Protocol):
-    """One side of a connection. It writes what it reads to `peer`, with backpressure.
+    """One side of a proxied TCP connection, which forwards its data to `peer` with backpressure.
 
-    Data can arrive before there is a peer: a backend may send first, and uvloop reads from an
-    accepted connection even if it was paused immediately. That data is buffered and reading is
+    Data can arrive before there is a peer, because a backend may send first and uvloop reads from
+    an accepted connection even if it was paused immediately. Such data is buffered and reading is
     paused.
     """
 
@@ -145,7 +145,7 @@ class ClientHalf(Half):
         self._reset()
 
     def _reset(self) -> None:
-        """Send a TCP reset, which is the closest to refusing an accepted connection."""
+        """Reset the connection. It has already been accepted, so it cannot be refused."""
         if self.transport is not None:
             sock = self.transport.get_extra_info("socket")
             if sock is not None:

@@ -22,7 +22,7 @@ _WAITING_MAX = 16
 
 
 class _Flow(asyncio.DatagramProtocol):
-    """The flow of one client."""
+    """The UDP flow between one client and its backend."""
 
     def __init__(self, frontend: UdpFrontend, client: Address, backend: Backend) -> None:
         self.backend = backend

@@ -35,9 +35,10 @@ class _Open:
 
 
 class UserspaceProxy:
-    """Keeps the listening sockets in line with the rules, without closing open connections.
+    """Keeps the listening sockets in sync with the rules, without closing open connections.
 
-    `held` assigns addresses that the host does not have. Without it, they cannot be served.
+    `held` adds Service addresses that the host does not have. Without `held`, such addresses cannot
+    be served.
     """
 
     def __init__(
@@ -75,10 +76,10 @@ class UserspaceProxy:
         return failed
 
     def _over_share(self, rules: Mapping[Frontend, Rule]) -> dict[Frontend, OSError]:
-        """Return the frontends that get no socket because file descriptors are short.
+        """Return the frontends that get no socket because there are too few file descriptors.
 
-        Listeners may use half of the process's descriptors. Connections and the kubelet need the
-        rest. The namespaces with the most frontends are cut first.
+        Listeners may use half of the process's descriptors, and connections and the kubelet need
+        the rest. Frontends are dropped first from the namespaces that have the most.
         """
         capacity = resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2
         if len(rules) <= capacity:

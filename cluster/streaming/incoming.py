@@ -10,7 +10,10 @@ HIGH_WATER_BYTES = 256 * 1024
 
 
 class Incoming:
-    """Buffers about 256 KiB. It calls `pause` when full and `resume` when there is room again."""
+    """A receive buffer of about 256 KiB.
+
+    It calls `pause` when it is full, and `resume` when there is room again.
+    """
 
     def __init__(self, pause: Callable[[], None], resume: Callable[[], None]) -> None:
         self._pause, self._resume = pause, resume
@@ -31,7 +34,7 @@ class Incoming:
         self._changed.set()
 
     def broke(self) -> None:
-        """Record that the sender disconnected. This is an error only if data is missing."""
+        """Record that the sender disconnected. Reads fail only if the stream was incomplete."""
         self._broken = not self._ended
         self._changed.set()
 

@@ -25,10 +25,10 @@ class Channel(Protocol):
         ...
 
     async def write(self, data: bytes, *, urgent: bool = False) -> None:
-        """Write data, waiting while the peer reads too slowly. Raises ConnectionError.
+        """Write data, waiting if the peer reads too slowly. Raises ConnectionError.
 
-        Urgent data waits only when 1 MiB is buffered. Otherwise the reader's own replies, such as
-        pongs, would block reading while writers have filled the connection.
+        Urgent data waits only once 1 MiB is buffered. Without this exception, a reader that sends a
+        reply, such as a pong, would block whenever writers have filled the connection.
         """
         ...
 
@@ -132,7 +132,7 @@ class Link(asyncio.Protocol):
 
 
 async def end_when_idle(link: Link, clock: Clock, idle_s: float) -> None:
-    """Return once the link has been idle for `idle_s`, give or take a quarter of that."""
+    """Return once the connection has been idle for `idle_s`, with a tolerance of 25%."""
     quiet = 0
     while quiet < 4:
         seen = link.activity

@@ -34,7 +34,7 @@ def offered(headers: Mapping[str, str]) -> list[str]:
 
 
 def negotiate(headers: Mapping[str, str], supported: Sequence[str]) -> str:
-    """Return the client's first supported subprotocol, or "" if it offers none.
+    """Return the first offered subprotocol that is supported, or "" if the client offers none.
 
     Raises HandshakeRefused if none of the offered subprotocols is supported.
     """
@@ -115,7 +115,7 @@ class WebSocket:
         await self._send(TextMessage(data.decode()))
 
     async def send_on_channel(self, channel: int, data: bytes, *, as_base64: bool) -> None:
-        """Send data in Kubernetes' channel protocol, in messages no larger than upstream's."""
+        """Send data with Kubernetes' channel protocol, split into messages of the upstream size."""
         for start in range(0, len(data) or 1, CHANNEL_BYTES_MAX):
             part = data[start : start + CHANNEL_BYTES_MAX]
             if as_base64:

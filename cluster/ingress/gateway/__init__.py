@@ -1,4 +1,4 @@
 """The Gateway API: interprets Gateways and HTTPRoutes, and computes their statuses.
 
-Its kinds are CRDs that the user installs. They are not watched before that.
+These kinds are CRDs that the user installs, and are watched only once they are installed.
 """

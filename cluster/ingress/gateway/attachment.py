@@ -1,4 +1,7 @@
-"""Attaches HTTPRoutes to listeners and computes the resulting conditions. Pure."""
+"""Attaches HTTPRoutes to listeners and computes the resulting conditions.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +23,10 @@ _MESSAGE_MAX = 1000
 
 @dataclass
 class AttachmentResult:
-    """The result of attaching.
+    """The result of attaching HTTPRoutes to Gateway listeners.
 
     `attached` holds the HTTPRoutes of each listener, by Gateway and listener name. `parents` holds
-    each HTTPRoute's references to our Gateways, with their conditions.
+    each HTTPRoute's references to raykube's Gateways, with their conditions.
     """
 
     listeners: list[Listener]
@@ -37,7 +40,7 @@ class AttachmentResult:
 
     @property
     def entries(self) -> dict[Entry, bool]:
-        """The served entries, and whether each uses TLS."""
+        """The entry points that are served, and whether each uses TLS."""
         return {each.entry: each.is_secure for each in self.listeners if each.is_served}
 
 
@@ -71,7 +74,7 @@ def _check_size(route: Object, parents: Sequence[tuple[Object, Sequence[Listener
 def _of_gateway(
     route: Object, reference: Object, all_: Sequence[Listener]
 ) -> list[Listener] | None:
-    """Return the listeners of the referenced Gateway, or None if it is not one of ours."""
+    """Return the listeners of the referenced Gateway, or None if raykube does not manage it."""
     if reference.get("kind", "Gateway") != "Gateway" or reference.get("group", GROUP) != GROUP:
         return None
     key = f"{reference.get('namespace') or route['metadata']['namespace']}/{reference['name']}"
@@ -137,7 +140,7 @@ def _resolved(route: Object, world: Snapshot) -> Condition:
     return Condition("ResolvedRefs", True, "ResolvedRefs")
 
 
-# Intersects the host names of a listener and a route. Pure.
+# The following code intersects the host names of a listener and a route.
 
 
 def common_hostnames(listener: str, route: Sequence[str]) -> list[str]:
@@ -147,7 +150,7 @@ def common_hostnames(listener: str, route: Sequence[str]) -> list[str]:
 
 
 def _intersection(one: str, other: str) -> str | None:
-    """Return the more specific of two names if the other covers it, or None."""
+    """Return the more specific of two host names if they overlap, or None if they do not."""
     if _is_within(other, one):
         return other
     return one if _is_within(one, other) else None

@@ -1,4 +1,4 @@
-"""Conditions without timestamps, which are added when the status is written."""
+"""Gateway API status conditions. Timestamps are added only when the status is written."""
 
 from __future__ import annotations
 

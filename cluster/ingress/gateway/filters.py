@@ -1,4 +1,4 @@
-"""Translates HTTPRoute filters to actions. Pure."""
+"""Translates HTTPRoute filters to actions. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ class Unsupported(ValueError):
 
 
 def actions(filters: list[Object], prefix: str, listener: Listener) -> list[Action]:
-    """Translate filters, with redirects last. `prefix` is the matched path prefix, if any."""
+    """Translate HTTPRoute filters to actions, placing redirects last.
+
+    `prefix` is the matched path prefix, if any.
+    """
     found = [action for each in filters for action in _of(each, prefix, listener)]
     return sorted(found, key=lambda action: isinstance(action, Redirect))
 
@@ -54,7 +57,11 @@ def _rewrite(given: Object, prefix: str) -> Iterator[Rewrite]:
 
 
 def _redirect(given: Object, prefix: str, listener: Listener) -> Iterator[Action]:
-    """Translate a redirect. The port defaults to the new scheme's, or else the listener's."""
+    """Translate a RequestRedirect filter.
+
+    If it has no port, the default port of its scheme is used. If it has no scheme either, the
+    listener's port is used.
+    """
     yield from _rewrite({"path": given.get("path")}, prefix)
     scheme = given.get("scheme") or ("https" if listener.is_secure else "http")
     port = given.get("port") or (0 if given.get("scheme") else listener.entry.port)

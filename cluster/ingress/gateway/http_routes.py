@@ -1,4 +1,4 @@
-"""Translates the rules of an HTTPRoute. Pure."""
+"""Translates the rules of an HTTPRoute. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -26,10 +26,11 @@ _MAX_WEIGHT = 1_000_000
 
 @dataclass
 class Rules:
-    """The translated rules. `served` counts the supported matches.
+    """The routes that were translated from an HTTPRoute's rules.
 
-    `unsupported` lists the rest. Requests that match those get an error, because a partial rule or
-    a more general one could admit requests that were meant to be blocked.
+    `served` counts the supported matches, and `unsupported` describes the others. A request for an
+    unsupported rule gets an error, because applying the rule partially or falling back to another
+    rule could admit requests that were meant to be blocked.
     """
 
     routes: list[Route] = field(default_factory=list)
@@ -75,7 +76,7 @@ def _at(host: str, route: Route, order: tuple[str, ...]) -> Route:
 
 
 def _of_match(route: Object, rule: Object, given: Object, place: _RuleContext) -> Route | None:
-    """Translate one match, or return None if its requests cannot be distinguished."""
+    """Translate one match of an HTTPRoute rule, or return None if the match is unsupported."""
     try:
         match = _match(given)
         made = Route(
@@ -120,7 +121,7 @@ def _shares(
 
 
 def backend(route: Object, reference: Object, world: Snapshot) -> tuple[Backend, Condition | None]:
-    """Resolve a backendRef. An invalid one becomes an error response, with a condition."""
+    """Resolve a backendRef. For an invalid reference, return an error backend and a condition."""
     namespace = route["metadata"]["namespace"]
     service = ReferencedObject.of(reference, "Service", namespace)
     if service is None:
@@ -155,7 +156,10 @@ def _match(given: Object) -> Match:
 
 
 def _pairs(given: Iterable[Object] | None, what: str) -> tuple[tuple[str, str], ...]:
-    """Convert name/value matches. The first of each name applies; header names ignore case."""
+    """Convert header or query parameter matches to (name, value) pairs.
+
+    If a name is repeated, its first match is used. Header names are case-insensitive.
+    """
     found: dict[str, str] = {}
     for each in given or ():
         if each.get("type", "Exact") != "Exact":

@@ -1,4 +1,7 @@
-"""Resolves the ports, host names and certificates of Gateway listeners. Pure."""
+"""Resolves the ports, host names and certificates of Gateway listeners.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ _PROTOCOLS = {"HTTP": False, "HTTPS": True}
 
 @dataclass(frozen=True)
 class Listener:
-    """A listener. `said` holds the conditions that do not depend on the serving nodes."""
+    """A Gateway listener. `said` holds the status conditions that are the same on all nodes."""
 
     gateway: Object
     spec: Object
@@ -83,7 +86,7 @@ def _selects(selector: Object | None, namespace: Object | None) -> bool:
 
 
 def listeners(world: Snapshot) -> Iterator[Listener]:
-    """Yield the listeners of all our Gateways."""
+    """Yield the listeners of all Gateways that raykube manages."""
     used = Counter[str]()
     for gateway in world.own_gateways:
         protocols: dict[int, bool] = {}

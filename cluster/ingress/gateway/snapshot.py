@@ -25,7 +25,7 @@ class Snapshot:
 
     @property
     def own_gateways(self) -> list[Object]:
-        """The Gateways of our classes, oldest first."""
+        """The Gateways whose GatewayClass raykube controls, oldest first."""
         ours = {each["metadata"]["name"] for each in self.classes if is_ours(each)}
         found = [each for each in self.gateways if each["spec"].get("gatewayClassName") in ours]
         return sorted(found, key=age)
@@ -52,7 +52,10 @@ class ReferencedObject:
 
     @classmethod
     def of(cls, reference: Object, kind: str, namespace: str) -> ReferencedObject | None:
-        """Parse a reference, or return None unless it has the expected (and default) `kind`."""
+        """Parse an object reference, or return None if it does not refer to the given `kind`.
+
+        A reference without a kind is assumed to have that kind.
+        """
         if reference.get("group") or reference.get("kind", kind) != kind:
             return None
         return cls(kind, reference.get("namespace") or namespace, reference["name"])

@@ -1,4 +1,4 @@
-"""Builds the statuses of GatewayClasses, Gateways and HTTPRoutes. Pure."""
+"""Builds the statuses of GatewayClasses, Gateways and HTTPRoutes. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -27,7 +27,11 @@ def of_gateway(
     report: Report | None,
     now_s: float,
 ) -> Object:
-    """`reached`: its load balancers' addresses. `report`: certificates that a node rejects."""
+    """Build a Gateway's status.
+
+    `reached` holds the addresses of its load balancers, and `report` describes any certificates
+    that a node has rejected.
+    """
     key, old = meta.key(gateway), gateway.get("status") or {}
     mine = [each for each in found.listeners if meta.key(each.gateway) == key]
     known = {each["name"]: each for each in old.get("listeners") or ()}
@@ -66,7 +70,7 @@ def of_route(route: Object, found: AttachmentResult, report: Report | None, now_
 
 
 def _on_nodes(said: Sequence[Condition], report: Report | None) -> Sequence[Condition]:
-    """Return the conditions of a route, which is not accepted while a node rejects it."""
+    """Return a route's conditions, with Accepted set to False if a node has rejected it."""
     if report is None or not holds(tuple(said), "Accepted"):
         return said
     others = (each for each in said if each.type not in ("Accepted", "PartiallyInvalid"))

@@ -27,9 +27,9 @@ class GatewayWatches:
         self._followed: set[Informer] = set()
 
     async def world(self) -> Snapshot | None:
-        """Return the current objects, or None without a GatewayClass of ours.
+        """Return a snapshot of the Gateway API objects, or None if raykube has no GatewayClass.
 
-        Until there is one, only GatewayClasses are watched.
+        Only GatewayClasses are watched until one of them names raykube as its controller.
         """
         classes = await self._listed(CLASSES)
         if classes is None or not any(map(is_ours, classes.list())):

@@ -188,7 +188,7 @@ class RepositoryClient:
             return await got.body(_TOKEN_SIZE_BYTES_MAX)
 
     async def _error(self, response: StreamedResponse) -> RegistryError:
-        """Build a pull error in the wording of standard runtimes, because tools match on the text."""
+        """Build a pull error with the same wording as other runtimes, which tools parse."""
         said = ""
         with contextlib.suppress(RequestFailed):
             said = _message(await response.body(_ERROR_SIZE_BYTES_MAX))

@@ -14,10 +14,10 @@ MARKED = "0x4000/0x4000"
 
 
 class Names:
-    """The names of a node's chains.
+    """The names of a node's iptables chains.
 
-    `services` matches Service addresses and `ports` matches node and host ports. `refused`, in the
-    `filter` table, rejects addresses without endpoints.
+    The chain `services` matches Service addresses, and `ports` matches node ports and host ports.
+    The chain `refused`, in the `filter` table, rejects traffic to addresses without endpoints.
     """
 
     def __init__(self, ranges: NodeRanges) -> None:
@@ -44,7 +44,7 @@ def hooks(ranges: NodeRanges) -> list[Hook]:
 
 
 def content(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Objects:
-    """Return the base chains.
+    """Return the base iptables chains of a node.
 
     Traffic from pods of other nodes on the same host is left to those nodes' chains, because each
     node has its own view of the endpoints and its own endpoints under a Local policy.
@@ -66,15 +66,16 @@ def content(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Objects:
 
 
 def _own_pods(ranges: NodeRanges, to: str) -> tuple[str, ...]:
-    """Send this node's pods and external clients to a chain, but not pods of other nodes."""
+    """Return rules that jump to a chain for all clients except the pods of other nodes."""
     return f"-s {ranges.pods} -j {to}", f"-s {ranges.all_pods} -j RETURN", f"-j {to}"
 
 
 def _ways_back(ranges: NodeRanges) -> tuple[str, ...]:
-    """Return the SNAT rules.
+    """Return the SNAT rules that route replies back through this host.
 
-    Replies must pass through this host to have DNAT reversed. Without SNAT they would not if the
-    client is the endpoint itself, or an address that another host can reach directly.
+    Replies must pass through this host so that DNAT can be reversed. Without SNAT, they would
+    bypass it if the client is the endpoint itself, or if the endpoint's host can reach the client
+    directly.
     """
     return (
         f"-d {ranges.pods} -m mark --mark {MARKED} {_as_node(ranges)}",
@@ -98,10 +99,10 @@ def _as_node(ranges: NodeRanges) -> str:
 
 
 def _beside_ipvs(ranges: NodeRanges, names: Names) -> dict[str, tuple[str, ...]]:
-    """Return the extra chains for IPVS mode.
+    """Return the additional iptables chains that IPVS mode needs for SNAT.
 
     IPVS does not set the DNAT status, so only the original destination distinguishes Service
-    connections from direct ones. Hairpin connections have no mark either.
+    connections from direct ones. Hairpin connections are not marked either.
     """
     pods = [str(each) for each in list(ip_network(ranges.pods).hosts())[1:]]
     nodes = [str(ip_network(each)[1]) for each in ranges.beside or [ranges.pods]]

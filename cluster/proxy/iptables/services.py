@@ -16,7 +16,10 @@ _COMMENT_MAX = 255
 
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
-    """Return a frontend's rules. Each has its own chains, so that changes are independent."""
+    """Return the iptables rules of one frontend.
+
+    Each frontend has its own chains, so it can be updated independently.
+    """
     return _OfFrontend(frontend, rule, ranges).objects()
 
 

@@ -1,4 +1,4 @@
-"""The proxy modes. Each module implements the mode with its name.
+"""The proxy modes. Each is implemented by the module of the same name.
 
 A module defines `create(seams: Seams, settings: Settings) -> Proxier`, `why_not() -> str` (why the
 host does not support the mode, or "") and IN_KERNEL. A kernel mode requires pod network namespaces.

@@ -31,7 +31,10 @@ def kernel_rules(ranges: NodeRanges, *, is_beside_ipvs: bool = False) -> Isolate
 
 
 def why_not() -> str:
-    """Return why the mode is unavailable, or "". It is tried in a temporary network namespace."""
+    """Return why iptables mode is unavailable, or "".
+
+    The check loads test rules in a temporary network namespace.
+    """
     if not shutil.which("iptables-restore"):
         return "install iptables"
     ranges = NodeRanges("raykube-trial", "10.0.0.0/30", "10.0.0.0/29")
@@ -60,7 +63,10 @@ class IptablesRules:
 
 
 def _excess(rules: Rules) -> str:
-    """Each endpoint has one chain per frontend."""
+    """Return an error message if a Service needs too many iptables chains, or "".
+
+    A Service needs one chain for each combination of frontend and endpoint.
+    """
     counts = Counter[str]()
     for rule in rules.values():
         counts[rule.owner] += len(rule.reachable)

@@ -31,7 +31,10 @@ def create(seams: Seams, settings: Settings) -> KernelProxy:
 
 
 def why_not() -> str:
-    """Return why the mode is unavailable, or "". It is tried in a temporary network namespace."""
+    """Return why nftables mode is unavailable, or "".
+
+    The check loads test rules in a temporary network namespace.
+    """
     if not command.has_nft():
         return "install nftables"
     ranges = NodeRanges("raykube-trial", "10.0.0.0/30", "10.0.0.0/29")

@@ -28,7 +28,10 @@ _SEED = "0x72617931"
 
 
 def objects(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> Objects:
-    """Return a frontend's objects. Most need only map elements, the cheapest to update."""
+    """Return the nftables objects of one frontend.
+
+    Most frontends need only map elements, which are the cheapest objects to update.
+    """
     if not rule.reachable:
         refused = REFUSED_PODS if has_others(rule) else REFUSED
         return Objects({} if rule.at_node else {(refused, _key(frontend)): ""})
@@ -62,7 +65,7 @@ def _family(rule: Rule) -> Family:
 
 
 def _word(address: str) -> str:
-    """Make an address usable in a name, which cannot contain colons."""
+    """Escape an IP address for use in an nftables name, which cannot contain colons."""
     return address.replace(":", "_")
 
 
@@ -78,7 +81,10 @@ def _choice(protocol: str, rule: Rule) -> list[str]:
 
 
 def _draw(protocol: str, rule: Rule) -> list[str]:
-    """Return dedicated selection rules, for session affinity or very many endpoints."""
+    """Return the endpoint selection rules for a frontend that cannot use the shared chains.
+
+    This applies to frontends with session affinity or with very many endpoints.
+    """
     ip = _family(rule).ip
     known = {backend: _clients(backend, rule) for backend in rule.backends if rule.is_sticky}
     ways = {
@@ -97,10 +103,10 @@ def _draw(protocol: str, rule: Rule) -> list[str]:
 
 
 def _memory(rule: Rule) -> dict[str, str]:
-    """Return one set per endpoint for the clients that stay with that endpoint.
+    """Return the nftables sets that record session affinity, one per endpoint.
 
-    The kernel limits such a set to 65,535 clients by itself. With an explicit `size` it would
-    allocate 2 MB per endpoint in advance.
+    The sets have no explicit `size`, which would make the kernel preallocate 2 MB per endpoint. The
+    kernel's default limit is 65,535 clients per set.
     """
     if not rule.is_sticky:
         return {}
@@ -110,7 +116,7 @@ def _memory(rule: Rule) -> dict[str, str]:
 
 
 def without_shared(gone: Objects, left: Callable[[], Objects]) -> Objects:
-    """Exclude the objects that other frontends still use from those to delete.
+    """Return the objects in `gone` that can be deleted because no other frontend uses them.
 
     The addresses of a Service share its affinity sets, and Services can share an endpoint that is
     not a pod. `left` returns the remaining objects and is called only when needed.
@@ -141,7 +147,10 @@ def _endpoints(frontend: Frontend, rule: Rule) -> dict[Element, str]:
 
 
 def _masqueraded(frontend: Frontend, rule: Rule, ranges: NodeRanges) -> dict[Element, str]:
-    """Masquerade endpoints that are not pods, whose replies might bypass this host."""
+    """Return the set elements that enable masquerading for endpoints that are not pods.
+
+    Their replies might otherwise bypass this host.
+    """
     protocol = frontend.protocol.lower()
     return {
         (MASQUERADED, f"{backend.host} . {protocol} . {backend.port}"): ""

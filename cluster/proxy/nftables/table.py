@@ -18,11 +18,12 @@ _BEFORE_OTHERS = -105
 
 
 def content(ranges: NodeRanges) -> str:
-    """Return the declarations of the base table.
+    """Return the declarations of a node's base nftables table.
 
-    The maps `services` (Service addresses) and `ports` (node and host ports) lead to the chain that
-    handles the traffic, and `endpoints` numbers each frontend's endpoints. Addresses in `refused`
-    reject all clients, and those in `refused-pods` reject this node's pods.
+    The maps `services` (Service addresses) and `ports` (node and host ports) dispatch to the chain
+    that handles the traffic. The map `endpoints` lists each frontend's endpoints by index.
+    Addresses in `refused` reject all clients, and addresses in `refused-pods` reject this node's
+    pods.
 
     Traffic from pods of other nodes on the same host is left to those nodes' tables, because each
     node has its own view of the endpoints and its own endpoints under a Local policy.
@@ -78,10 +79,11 @@ def _pairs(pods: str) -> str:
 
 
 def _ways_back(ranges: NodeRanges) -> list[str]:
-    """Return the SNAT rules.
+    """Return the SNAT rules that route replies back through this host.
 
-    Replies must pass through this host to have DNAT reversed. Without SNAT they would not if the
-    client is the endpoint itself, or an address that another host can reach directly.
+    Replies must pass through this host so that DNAT can be reversed. Without SNAT, they would
+    bypass it if the client is the endpoint itself, or if the endpoint's host can reach the client
+    directly.
     """
     as_node = f"snat to {ranges.address}"
     here = ", ".join(ranges.beside or [ranges.pods])

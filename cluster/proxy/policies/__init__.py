@@ -1,5 +1,5 @@
 """NetworkPolicy enforcement. Each node filters the traffic of its own pods.
 
-`pods` resolves selectors and `rules` generates the nftables objects (both pure). `table` applies
-the rules, and `server` watches the API.
+`pods` resolves selectors, `rules` generates the nftables objects, `table` applies them, and
+`server` watches the API.
 """

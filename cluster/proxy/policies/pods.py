@@ -1,4 +1,7 @@
-"""The pod fields that policies use: labels, address and named ports. Pure."""
+"""The pod fields that policies use: labels, address and named ports.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,10 @@ class Pod:
 
 
 def seen(pod: Object, family: str = IPV4) -> Pod | None:
-    """Extract these fields, or return None if the pod has no own address of this IP family."""
+    """Extract the pod fields that NetworkPolicies use.
+
+    Return None if the pod is finished, uses the host network, or has no address in this IP family.
+    """
     spec, status = pod["spec"], pod.get("status") or {}
     ip = ip_families.of_pod(pod, family)
     if not ip or spec.get("hostNetwork") or status.get("phase") in _OVER:
@@ -46,7 +52,7 @@ def _ports(spec: Object) -> dict[tuple[str, str], int]:
 
 
 class Pods:
-    """All pods of the cluster with an address of one IP family, and their namespaces' labels."""
+    """An index of the cluster's pods in one IP family, and of their namespaces' labels."""
 
     def __init__(
         self, pods: Iterable[Object], namespaces: Iterable[Object], family: str = IPV4
@@ -65,7 +71,10 @@ class Pods:
         return [pod for pod in self._of.get(namespace, ()) if selector.matches(pod.labels)]
 
     def meant(self, peer: Object, namespace: str) -> list[Pod]:
-        """Return the pods that a peer selects. `namespace` applies without a namespaceSelector."""
+        """Return the pods that a NetworkPolicy peer selects.
+
+        If the peer has no namespaceSelector, only pods in `namespace` are considered.
+        """
         spaces = [namespace]
         if peer.get("namespaceSelector") is not None:
             wanted = from_object(peer["namespaceSelector"])

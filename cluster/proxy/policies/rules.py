@@ -1,7 +1,8 @@
-"""Generates the nftables objects for a node's NetworkPolicies. Pure.
+"""Generates the nftables objects for a node's NetworkPolicies.
 
 Every selected pod has a chain that jumps to each of its policies and rejects the remaining traffic.
-`accept` applies to one direction; a separate base chain checks the other.
+Ingress and egress have separate base chains, so a packet must be accepted by both. This module
+performs no I/O.
 """
 
 from __future__ import annotations
@@ -92,9 +93,10 @@ def build(
     family: Family = V4,
     closed: Collection[str] = (),
 ) -> Objects:
-    """Return the objects that the policies add to this node's table of an IP family.
+    """Return the nftables objects that enforce the policies on this node, for one IP family.
 
-    The policies whose keys are in `closed` isolate the pods that they select, and allow nothing.
+    The policies whose keys are in `closed` fail closed. They isolate the pods that they select and
+    allow no traffic.
     """
     parts = _Parts()
     chains: dict[tuple[Direction, str], list[str]] = {}
@@ -139,7 +141,10 @@ class _Parts:
     sets: dict[str, str] = field(default_factory=dict)
 
     def set_of(self, name: str, kind: str, keys: Iterable[str]) -> str:
-        """Add a named set, which can be updated without the rules, and return its reference."""
+        """Add a named nftables set, and return a reference to it.
+
+        A named set can be updated without rewriting the rules that use it.
+        """
         self.sets[name] = f"type {kind};"
         self.elements |= {(name, key): "" for key in keys}
         return f"@{name}"
@@ -147,7 +152,7 @@ class _Parts:
 
 @dataclass(frozen=True)
 class _Policy:
-    """One direction of a policy, which selects the pods `own` on this node."""
+    """The ingress or egress part of a policy. `own` holds the pods that it selects on this node."""
 
     direction: Direction
     name: str
@@ -168,9 +173,10 @@ class _Policy:
         self.parts.chains[self.name] = tuple(found)
 
     def _rule(self, name: str, rule: Object) -> list[str]:
-        """Return at most 12 lines, however many peers and ports the rule has.
+        """Return the nftables rules for one NetworkPolicy rule, which are at most 12 lines.
 
-        The kernel limits the expressions in one line, so ranges and ports are merged into sets.
+        The kernel limits the number of expressions per line, so CIDRs and ports are merged into
+        sets.
         """
         peers = rule.get(self.direction.peers) or ()
         selecting = [peer for peer in peers if not peer.get("ipBlock")]
@@ -186,12 +192,14 @@ class _Policy:
         return [" ".join(f"{way} {port} accept".split()) for way in ways for port in ports or [""]]
 
     def _ranges(self, blocks: Iterable[Object]) -> str:
-        """Return "" if the blocks contain no address of this IP family."""
+        """Return an nftables set of the ipBlocks' addresses in this IP family, or "" if it is
+        empty.
+        """
         own = (each for each in blocks if families.of(each["cidr"]) == self.family)
         return _address_set(tuple((each["cidr"], *(each.get("except") or ())) for each in own))
 
     def _ports(self, name: str, ports: Sequence[Object], targets: Sequence[Pod]) -> Iterator[str]:
-        """`targets`: the pods in which named ports are looked up."""
+        """Yield the nftables matches for a rule's ports. Named ports are resolved in `targets`."""
         for protocol in sorted({port.get("protocol", "TCP") for port in ports}):
             own = [port for port in ports if port.get("protocol", "TCP") == protocol]
             match = f"meta l4proto {protocol.lower()}"
@@ -216,7 +224,10 @@ class _Policy:
 
 @lru_cache(maxsize=64)
 def _address_set(blocks: tuple[tuple[str, ...], ...]) -> str:
-    """Each block is a range followed by its exceptions. All blocks have the same IP family."""
+    """Return an anonymous nftables set of the addresses in ipBlocks of one IP family.
+
+    Each block is a CIDR followed by its exceptions.
+    """
     spans = _merged(span for cidr, *excepted in blocks for span in _remainder(cidr, excepted))
     address = IPv4Address if blocks and families.of(blocks[0][0]) == V4 else IPv6Address
     return _anonymous_set([(address(first), address(last)) for first, last in spans])

@@ -1,4 +1,4 @@
-"""Keeps one nftables table in line with the NetworkPolicies, and isolates rejected policies."""
+"""Keeps an nftables table in sync with the NetworkPolicies. Rejected policies fail closed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cluster.proxy.policies.pods import Pods
 
 
 class PolicyTable:
-    """The policies of one node and one IP family."""
+    """The nftables table that enforces NetworkPolicies for one node and one IP family."""
 
     def __init__(self, name: str, node: str, family: Family, now: Callable[[], float]) -> None:
         self.name, self._node, self._family = name, node, family
@@ -25,9 +25,11 @@ class PolicyTable:
         self._rejections = Rejections[str](now)
 
     async def apply(self, policies: Sequence[Object], pods: Pods) -> dict[str, str]:
-        """Enforce the policies. Return the errors of the policies that fail closed, by key.
+        """Enforce the policies, and return the errors of those that failed closed, by policy
+        key.
 
-        Raises OSError if the failure is not caused by a policy. The previous rules then stay.
+        If a failure is not caused by a policy, OSError is raised and the previous rules stay in
+        effect.
         """
         specs = {meta.key(each): each["spec"] for each in policies}
         closed = {key: why for key, spec in specs.items() if (why := rules.excess(spec))}

@@ -1,4 +1,7 @@
-"""Encodes and decodes SPDY/3.1 frames. Header blocks stay compressed, as they need state."""
+"""Encodes and decodes SPDY/3.1 frames.
+
+Header blocks are left compressed, because decompressing them requires per-connection state.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ class Control:
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """Part of a data frame, as long frames are split. `last` closes the stream."""
+    """A data frame, or a part of one if the frame is long. `last` marks the end of the stream."""
 
     stream_id: int
     data: bytes

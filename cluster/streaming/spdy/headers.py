@@ -25,7 +25,7 @@ user-agent vary via warning www-authenticate method get status
 
 
 def _words() -> bytes:
-    """Build the dictionary of section 2.6.10.1: length-prefixed words, then plain text."""
+    """Build the zlib dictionary for headers, as defined in section 2.6.10.1 of the SPDY draft."""
     sized = WORDS.split()
     pairs = ["200 OK", "version", "HTTP/1.1", "url", "public", "set-cookie", "keep-alive", "origin"]
     text = (
@@ -64,7 +64,10 @@ class Decompressor:
         self._zlib = zlib.decompressobj(zdict=DICTIONARY)
 
     def unpack(self, block: bytes) -> dict[str, str]:
-        """Decompress headers. Raises SpdyError, which is fatal, if malformed or too large."""
+        """Decompress a header block.
+
+        A malformed or oversized block raises SpdyError, after which the connection must be closed.
+        """
         try:
             data = self._zlib.decompress(block, BLOCK_SIZE_BYTES_MAX)
         except zlib.error as error:

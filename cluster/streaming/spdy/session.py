@@ -1,8 +1,9 @@
-"""The state machine of a SPDY connection and its streams. Pure.
+"""The state machine of a SPDY connection and its streams.
 
 Flow control is one-sided. We send WINDOW_UPDATE for consumed data, so that a sender with flow
 control can continue. We do not limit what we send, because Kubernetes clients (spdystream) never
-send WINDOW_UPDATE and a stream would stall after 64 KiB. TCP provides backpressure instead.
+send WINDOW_UPDATE and a stream would stall after 64 KiB. TCP provides backpressure instead. This
+module performs no I/O.
 """
 
 from __future__ import annotations
@@ -63,12 +64,16 @@ class _Stream:
 
 
 class Session:
-    """Pass received bytes to `receive`, handle the events, and send the result of `output`."""
+    """The I/O-free state machine of a SPDY connection.
+
+    Pass received bytes to `receive`, handle the resulting events, and send the bytes that `output`
+    returns.
+    """
 
     def __init__(
         self, *, client: bool = False, streams_max: int = STREAMS_MAX, acknowledge: bool = True
     ) -> None:
-        """With `acknowledge`, the session sends WINDOW_UPDATE for consumed data."""
+        """Create a session. If `acknowledge` is set, it sends WINDOW_UPDATE for consumed data."""
         self._acknowledges = acknowledge
         self._own = 1 if client else 0
         self._next_id = 1 if client else 2
@@ -94,7 +99,11 @@ class Session:
     # -- what arrives --------------------------------------------------------------------------
 
     def receive(self, data: bytes) -> Iterator[Event]:
-        """Yield the events in `data`. On SpdyError, send `output` and close the connection."""
+        """Parse received bytes and yield the resulting events.
+
+        If this raises SpdyError, the caller should send the pending `output` and close the
+        connection.
+        """
         try:
             for frame in self._reader.feed(data):
                 yield from self._take(frame)
