@@ -164,7 +164,7 @@ Handler = Callable[[Request], Awaitable[Response | None]]
 
 
 def parse_query(text: str) -> dict[str, list[str]]:
-    """Parse a query into all values of each parameter, in order and including empty ones."""
+    """Parse a query string into a list of values per parameter. Empty values are kept."""
     query: dict[str, list[str]] = {}
     if text:
         for name, value in parse_qsl(text, keep_blank_values=True, max_num_fields=256):

@@ -26,7 +26,7 @@ class Kind(Protocol):
         ...
 
     def unknown_fields(self, obj: Object) -> list[str]:
-        """Return `unknown field "spec.x"` for each unknown field."""
+        """Return a message such as `unknown field "spec.x"` for each unknown field."""
         ...
 
     def prune(self, obj: Object, *, known: bool = False) -> None:

@@ -79,7 +79,7 @@ def _struct(type_name: str) -> _Struct:
 
 
 def zeros(type_name: str) -> dict[str, Any]:
-    """Return the zero values of the fields that Go always serializes; a struct is `{}`."""
+    """Return the zero value of each field that Go always serializes. Structs give `{}`."""
     definition = schema.definition(type_name)
     return {name: _ZEROS.get(definition.fields[name].type, {}) for name in definition.written}
 

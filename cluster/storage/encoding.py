@@ -64,9 +64,10 @@ def decode(data: bytes) -> Object:
 
 
 def decode_outline(data: bytes, *, metadata_only: bool) -> Object:
-    """Decode the parts of an object that selectors can refer to.
+    """Decode only the parts of an object that selectors can refer to.
 
-    The first list named managedFields is emptied. `metadata_only` omits the fields after metadata.
+    To save time, the contents of `managedFields` are skipped. With `metadata_only`, all fields
+    after the metadata are skipped too.
     """
     text = data.decode()
     if (at := text.find(_MANAGERS)) >= 0:

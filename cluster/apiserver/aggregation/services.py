@@ -18,7 +18,10 @@ SERVICES = "v1/services"
 
 
 class Unresolved(Exception):
-    """The Service has no usable endpoint. `reason` is for the APIService's condition."""
+    """The Service has no usable endpoint.
+
+    `reason` is reported in the APIService's Available condition.
+    """
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)

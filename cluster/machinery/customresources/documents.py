@@ -18,7 +18,7 @@ _FIELD = re.compile(r'(?:unknown field ")?([^":]*)')
 
 
 class Documents:
-    """Reads documents of one kind, whose CRD has a single version."""
+    """Validates input documents against a CRD that has a single version."""
 
     def __init__(self, definition: bytes) -> None:
         spec = yaml_codec.decode(definition)["spec"]
