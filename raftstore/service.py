@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
@@ -25,9 +26,10 @@ MAX_REQUEST_BYTES = 16 << 20
 MAX_PENDING = 10_000
 MAX_WATCHES = 1_000_000
 """A gateway has all the watches of its clients on one connection."""
-MAX_PUMPED_BYTES = 4 << 20
-_CATCH_UP_BYTES = 64 << 10
-"""What one step through the history counts towards MAX_PUMPED_BYTES."""
+MAX_PUMPED_BYTES = 1 << 20
+"""The limit for the watch batches of one connection in one event loop iteration."""
+_BATCH_BYTES, _REVISION_BYTES = 1024, 128
+"""The least that a batch, and a revision read from the history, count towards that limit."""
 _logger = logging.getLogger(__name__)
 
 Answer = Callable[[bytes], None]
@@ -83,7 +85,7 @@ class Connection(FrameProtocol):
         self._pending = 0
         self._paused = False
         self._watchers: dict[int, Watcher] = {}
-        self._ready: dict[int, None] = {}
+        self._ready = OrderedDict[int, None]()
         self._pumping = False
         self._backpressure = Backpressure(lambda: self.writable)
         self._reads = SlicedReads(self._answer)
@@ -272,42 +274,39 @@ class Connection(FrameProtocol):
             asyncio.get_running_loop().call_soon(self._pump)
 
     def _pump(self) -> None:
-        """Send one batch for each ready watch, up to a byte limit per event loop iteration.
+        """Send the batches of the ready watches in turns, up to `MAX_PUMPED_BYTES`.
 
-        Watches that were not served are served first in the next iteration.
+        A busy member applies many revisions in one event loop iteration. A watch that got only one
+        of them per iteration would fall further and further behind.
         """
-        self._pumping, pumped_bytes = False, 0
-        ready, self._ready = self._ready, {}
-        if not self.writable:
-            return
-        waiting = iter(ready)
-        for watch_id in waiting:
-            pumped_bytes += self._send_batch(watch_id)
-            if pumped_bytes >= MAX_PUMPED_BYTES:
-                break
-        if rest := dict.fromkeys(waiting):
-            self._ready = rest | self._ready
-            self._has_news(next(iter(rest)))
+        pumped_bytes = 0
+        try:
+            while self._ready and self.writable and pumped_bytes < MAX_PUMPED_BYTES:
+                watch_id, _ = self._ready.popitem(last=False)
+                pumped_bytes += self._send_batch(watch_id)
+        finally:
+            self._pumping = False
+        if self._ready and self.writable:
+            self._has_news(next(iter(self._ready)))
 
     def _send_batch(self, watch_id: int) -> int:
-        """Send the next batch of a watch, and return the bytes to count towards the limit in
-        `_pump`.
-        """
+        """Send the next batch of a watch, if there is one, and return the cost in bytes."""
         watcher = self._watchers.get(watch_id)
         if watcher is None:
             return 0
-        cost_bytes = _CATCH_UP_BYTES if watcher.is_catching_up else 0
+        first = watcher.next_revision
         try:
             batch = watcher.take()
         except errors.Compacted as error:
             self._end(watch_id, error)
             return 0
+        cost_bytes = (watcher.next_revision - first) * _REVISION_BYTES
         if batch is None:
             return cost_bytes
         packed = self._backend.hub.packed(batch)
         self._send_answer(watch_id, packed)
         self._has_news(watch_id)
-        return max(cost_bytes, len(packed))
+        return cost_bytes + max(_BATCH_BYTES, len(packed))
 
     def _end(self, watch_id: int, error: StoreError) -> None:
         self._forget(watch_id)

@@ -40,15 +40,11 @@ class Watcher:
         self.key, self.range_end = key, range_end
         self._filters = filters
         self._hub, self._prev_kv, self._notify = hub, prev_kv, notify
-        self._next_revision = next_revision
+        self.next_revision = next_revision
         self._queue: deque[tuple[WatchBatch, int]] = deque()
         self._queued_events = self._queued_bytes = 0
         self._synced = False
         self._announced = False
-
-    @property
-    def is_catching_up(self) -> bool:
-        return not self._queue and not self._synced and self._next_revision <= self._hub.revision
 
     def take(self) -> WatchBatch | None:
         """Return the next batch, or None if the caller must wait for `notify`. Raises Compacted."""
@@ -68,7 +64,7 @@ class Watcher:
 
     def progress(self) -> WatchBatch | None:
         """Return an empty batch with the current revision, or None while events are pending."""
-        if self._queue or not self._synced or self._next_revision > self._hub.revision + 1:
+        if self._queue or not self._synced or self.next_revision > self._hub.revision + 1:
             return None
         self._announced = True
         return WatchBatch(self._hub.revision, ())
@@ -78,16 +74,16 @@ class Watcher:
 
     def offer(self, revision: int, events: Sequence[Event], size_bytes: int) -> None:
         """Queue the matching events of one revision. The hub calls this."""
-        if not self._synced or revision < self._next_revision:
+        if not self._synced or revision < self.next_revision:
             return
         if self._queued_events >= MAX_QUEUED_EVENTS or self._queued_bytes >= MAX_QUEUED_BYTES:
             self._synced = False
-            self._next_revision = revision
+            self.next_revision = revision
             return
         self._queue.append((self._batch(revision, events), size_bytes))
         self._queued_bytes += size_bytes
         self._queued_events += len(events)
-        self._next_revision = revision + 1
+        self.next_revision = revision + 1
         self._notify()
 
     def reset(self) -> None:
@@ -102,15 +98,15 @@ class Watcher:
 
     def _catch_up(self) -> WatchBatch | None:
         store = self._hub.store
-        if self._next_revision < store.compacted_revision:
+        if self.next_revision < store.compacted_revision:
             raise Compacted(store.compacted_revision)
-        last = min(store.revision, self._next_revision + CATCH_UP_REVISIONS - 1)
-        for revision in range(self._next_revision, last + 1):
-            self._next_revision = revision + 1
+        last = min(store.revision, self.next_revision + CATCH_UP_REVISIONS - 1)
+        for revision in range(self.next_revision, last + 1):
+            self.next_revision = revision + 1
             events = [e for e in store.events(revision, self._covers) if self.wants(e)]
             if events:
                 return self._batch(revision, events)
-        self._synced = self._next_revision > store.revision
+        self._synced = self.next_revision > store.revision
         return None
 
     def _covers(self, record: KeyValue) -> bool:

@@ -42,6 +42,8 @@ LEADER_TIMEOUT_S = 2.0
 """How long a request that the local member can also serve waits for the leader."""
 LEADERLESS_S = 2.0
 """After this time without a leader, streams that require one are closed."""
+APPLY_S, APPLY_POLL_S = 1.0, 0.001
+"""How long the response to a write waits for the local member to apply it, and the poll interval."""
 BY_CERTIFICATE = -1
 _TOKEN = (Kind.AUTH_STATE, "token", "")
 T = TypeVar("T")
@@ -83,6 +85,8 @@ class Core:
         self._auth = AuthKey()
         self._revision = 0
         self._term = 0
+        self._local_revision, self._is_follower = 0, False
+        self._polled: asyncio.Event | None = None
         self.has_leader = False
         """Whether the local member knew a leader when it was last asked."""
         self.watches = 0
@@ -116,8 +120,39 @@ class Core:
     def _send(self, asker: Asker, op: Op, serializable: bool) -> Awaitable[Any]:
         operation = asker.wrap(wire.encode_op(op))
         if not isinstance(op, Range) and not (isinstance(op, Txn) and txn.is_read_only(op)):
-            return self.store.command(operation)
+            return self._write(operation)
         return self.local.read(operation) if serializable else self.store.read(operation)
+
+    async def _write(self, operation: Sequence[Any]) -> Any:
+        result = await self.store.command(operation)
+        await self.applied_locally(result[0])
+        return result
+
+    async def applied_locally(self, revision: int) -> None:
+        """Wait until the local member has applied a revision, so that its reads include the write.
+
+        The write is already committed, so a member that lags or is down only ends the wait.
+        """
+        if not self._is_follower:
+            return
+        with contextlib.suppress(TimeoutError, Unavailable):
+            async with asyncio.timeout(APPLY_S):
+                while self.has_leader and self._local_revision < revision:
+                    await self._poll(revision)
+
+    async def _poll(self, revision: int) -> None:
+        """Read the local member's revision. Concurrent callers share one request."""
+        if self._polled is not None:
+            await self._polled.wait()
+            return
+        polled = self._polled = asyncio.Event()
+        before = self._local_revision
+        try:
+            if (await self.status()).revision == before < revision:
+                await self.seams.clock.sleep(APPLY_POLL_S)
+        finally:
+            self._polled = None
+            polled.set()
 
     async def command(self, asker: Asker, *operation: Any) -> Any:
         return await self.store.command(asker.wrap(operation))
@@ -197,7 +232,8 @@ class Core:
             self._set_has_leader(False)
             raise
         self._set_has_leader(bool(status.leader))
-        self._member_id = status.member_id
+        self._member_id, self._local_revision = status.member_id, status.revision
+        self._is_follower = status.leader != status.name
         self._revision = max(self._revision, status.revision)
         self._term = max(self._term, status.term)
         return status

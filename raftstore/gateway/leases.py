@@ -41,6 +41,7 @@ class Leases:
 
     async def revoke(self, request: Any, asker: Asker) -> Any:
         revision = await self._core.command(asker, Kind.LEASE_REVOKE, request.ID)
+        await self._core.applied_locally(revision)
         return pb.HeaderOnly(header=self._core.header(revision))
 
     async def keep_alive(self, requests: AsyncIterator[Any], asker: Asker) -> AsyncIterator[Any]:

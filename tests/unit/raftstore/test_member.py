@@ -33,6 +33,7 @@ from raftstore.errors import (
     Unavailable,
     UnknownOutcome,
 )
+from raftstore.gateway.core import Asker, Core
 from raftstore.member import Member
 from raftstore.mvcc import store as mvcc_store
 from raftstore.raft.snapshotter import SnapshotPolicy
@@ -548,6 +549,53 @@ def test_a_stalled_watcher_holds_a_bounded_queue_and_misses_nothing(
         await batches.aclose()
 
     run(tmp_path, 1, scenario)
+
+
+def test_a_watch_keeps_up_with_many_concurrent_writers(tmp_path: pathlib.Path) -> None:
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        batches = client.watch(b"k")
+        watched = (await anext(batches)).revision
+        lags = []
+
+        async def follow() -> None:
+            nonlocal watched
+            async for batch in batches:
+                watched = batch.revision
+
+        async def write() -> None:
+            for _ in range(20):
+                lags.append((await client.put(b"k", b"x")).revision - watched)
+
+        async with alongside(follow()):
+            await asyncio.gather(*(write() for _ in range(100)))
+        assert max(lags) <= 200
+
+    run(tmp_path, 1, scenario)
+
+
+def test_a_followers_gateway_acknowledges_a_write_after_its_member_has_applied_it(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftstore.gateway.core.APPLY_S", seconds())
+
+    async def scenario(store: LocalStore, client: StoreClient) -> None:
+        await client.put(b"k", b"")
+        name = next(name for name in store.names if name != store.leader())
+        await store.ready(name)
+        async with client.member(store.configs[name]["client_address"], seconds()) as local:
+            core = Core(store.seams, client, local, frozenset())
+            await core.status()
+
+            async def write() -> None:
+                for _ in range(10):
+                    written = await core.execute(Asker(), Put(b"k", b"x"))
+                    assert store.members[name].hub.revision >= written.revision
+
+            await asyncio.gather(write(), write(), write())
+            await store.stop(name)
+            assert (await core.execute(Asker(), Put(b"k", b"x"))).revision == 33
+
+    run(tmp_path, 3, scenario)
 
 
 def test_an_idle_watch_survives_a_compaction_to_the_head_and_a_new_leader(
