@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import islice
+from operator import attrgetter
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -20,6 +21,9 @@ from cluster.storage.stored_form import AS_SERVED
 from cluster.storage.watcher import Batch, Deliver, Watcher, pieces
 
 WINDOW_CHANGES = 4096
+OBJECTS_PER_CHANGE = 4
+"""A large resource keeps one change per this many objects, because its lists take longer. A client
+can only start to watch if the window still has the changes since the start of its list."""
 SHARED_BATCHES = 32
 LAST = "\U0010ffff"
 
@@ -109,7 +113,7 @@ class ResourceCache:
         self.changed_revision = change.revision
         for listener in self._listeners:
             listener()
-        if len(self._window) > self._window_size:
+        while len(self._window) > max(self._window_size, len(self._entries) // OBJECTS_PER_CHANGE):
             self.floor = self._window.popleft().revision
             self.first_sequence += 1
 
@@ -168,6 +172,31 @@ class ResourceCache:
         entries = self._entries
         start = entries.bisect_right(after) if after else entries.bisect_left(prefix)
         return int(entries.bisect_right(prefix + LAST) - start)
+
+    def entries_at(self, revision: int, prefix: str, after: str = "") -> Iterator[Entry]:
+        """Like `entries`, as of a revision that is not older than `floor`."""
+        current = self.entries(prefix, after)
+        if not (earlier := self._earlier(revision, prefix, after)):
+            return current
+        unchanged = (entry for entry in current if entry.key not in earlier)
+        restored = sorted(filter(None, earlier.values()), key=attrgetter("key"))
+        return heapq.merge(unchanged, restored, key=attrgetter("key"))
+
+    def count_at(self, revision: int, prefix: str, after: str = "") -> int:
+        """Like `count`, as of a revision that is not older than `floor`."""
+        earlier = self._earlier(revision, prefix, after).items()
+        missing = sum((entry is not None) - (key in self._entries) for key, entry in earlier)
+        return self.count(prefix, after) + missing
+
+    def _earlier(self, revision: int, prefix: str, after: str) -> dict[str, Entry | None]:
+        """Return the entry at `revision` of each key that has changed since, or None if absent."""
+        found = {}
+        for change in reversed(self._window):
+            if change.revision <= revision:
+                break
+            if change.key > after and change.key.startswith(prefix):
+                found[change.key] = change.previous
+        return found
 
     # -- watching ----------------------------------------------------------------------------
 
@@ -228,9 +257,7 @@ class ResourceCache:
     def changes_from(self, sequence: int, limit: int) -> Sequence[Change]:
         """Return up to `limit` changes, oldest first, starting at a sequence number."""
         start = sequence - self.first_sequence
-        if len(self._window) - start <= 8:  # fast path for the newest few
-            return [self._window[i] for i in range(start, len(self._window))][:limit]
-        return list(islice(self._window, start, start + limit))
+        return [self._window[i] for i in range(start, min(start + limit, len(self._window)))]
 
 
 def by_prefix(caches: Mapping[Resource, ResourceCache]) -> dict[str, ResourceCache]:

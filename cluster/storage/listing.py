@@ -106,8 +106,8 @@ class Lister:
 
     async def _exact(self, asked: ListOptions, revision: int, after: str) -> Page:
         known = await self._is_known(revision)
-        unchanged = known and self._cache.changed_revision <= revision
-        if unchanged and await self._kept(revision):
+        # The window can move during the request to the store, so the floor is checked last.
+        if known and await self._kept(revision) and self._cache.floor <= revision:
             return await self._from_cache(asked, after, revision)
         try:
             return await self._from_store(asked, revision, after)
@@ -143,7 +143,7 @@ class Lister:
 
     async def _from_cache(self, asked: ListOptions, after: str, revision: int) -> Page:
         selection = asked.selection
-        found = self._cache.entries(selection.prefix, after)
+        found = self._cache.entries_at(revision, selection.prefix, after)
         entries = await matching(selection, found, asked.limit + 1 if asked.limit else None)
         if not asked.limit or len(entries) <= asked.limit:
             return Page(revision, entries)
@@ -151,7 +151,7 @@ class Lister:
         last = entries[-1].key
         left = None
         if not asked.selection.selective:
-            left = self._cache.count(asked.selection.prefix, last)
+            left = self._cache.count_at(revision, selection.prefix, last)
         return Page(revision, entries, _token(asked, revision, last), left)
 
     async def _from_store(self, asked: ListOptions, revision: int, after: str) -> Page:

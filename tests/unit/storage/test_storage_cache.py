@@ -13,7 +13,7 @@ from cluster.machinery import resources, selectors
 from cluster.machinery.status import ApiError
 from cluster.storage import encoding
 from cluster.storage.cache import ResourceCache
-from cluster.storage.listing import ListOptions
+from cluster.storage.listing import Lister, ListOptions
 from cluster.storage.options import DeleteOptions
 from cluster.storage.selection import Selection
 from cluster.storage.watcher import MAX_BATCH, Batch
@@ -203,6 +203,27 @@ def test_a_consistent_list_shows_every_write_made_before_it() -> None:
     asyncio.run(main())
 
 
+@pytest.fixture(params=["from the cache", "from the store"])
+def either_source(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Allow only one of the two sources for a page at a past revision."""
+    if request.param == "from the cache":
+        monkeypatch.delattr(Lister, "_from_store")
+    else:
+        monkeypatch.setattr("cluster.storage.cache.OBJECTS_PER_CHANGE", 1000)
+        monkeypatch.setattr(ResourceCache.__init__, "__defaults__", (0,))
+
+
+def test_the_window_of_a_large_resource_grows_and_shrinks_with_it() -> None:
+    cache = filled(window=3)
+    for revision in range(6, 105):
+        write(cache, f"m{revision}", revision)
+    assert len(Client(cache, Selection(PREFIX), cache.floor).seen) == 25
+    for revision in range(6, 105):
+        cache.delete(f"{PREFIX}d/m{revision}", revision + 100)
+    assert len(Client(cache, Selection(PREFIX), cache.floor).seen) == 3
+
+
+@pytest.mark.usefixtures("either_source")
 def test_pages_together_are_the_whole_list_at_one_revision_whatever_happens_between() -> None:
     seed = random.randrange(10**6)
     print("seed", seed)
@@ -224,17 +245,19 @@ def test_pages_together_are_the_whole_list_at_one_revision_whatever_happens_betw
                 break
             assert page.remaining == 40 - len(names)
             token = page.continue_
-            victim = f"m{chance.randrange(40):02}"
-            try:
-                await registry.delete("default", victim, DeleteOptions())
-            except ApiError:
-                await registry.create(config_map(victim))
+            for victim in (f"m{chance.randrange(50):02}" for _ in range(10)):
+                try:
+                    await registry.delete("default", victim, DeleteOptions())
+                except ApiError:
+                    await registry.create(config_map(victim))
+            await storage.feed.fresh()
         assert names == [(e.key, e.revision) for e in whole.entries]
 
     run(body)
 
 
-def test_selectors_page_through_the_store_too() -> None:
+@pytest.mark.usefixtures("either_source")
+def test_pages_with_a_selector_are_also_at_one_revision() -> None:
     async def body(storage: Storage) -> None:
         registry, lister = storage.registry("configmaps"), storage.lister("configmaps")
         for number in range(20):
@@ -244,6 +267,7 @@ def test_selectors_page_through_the_store_too() -> None:
         selection = Selection(PREFIX, labels=selectors.parse_labels("even=True"))
         first = await lister.list(ListOptions(selection, limit=4))
         await registry.delete("default", "m08", DeleteOptions())
+        await storage.feed.fresh()
         rest = await lister.list(ListOptions(selection, limit=50, continue_=first.continue_))
         names = [e.key[-3:] for e in [*first.entries, *rest.entries]]
         assert names == [f"m{n:02}" for n in range(0, 20, 2)]
