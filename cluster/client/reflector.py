@@ -17,6 +17,7 @@ from cluster.machinery.status import ApiError
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.1, 5.0
+MAX_PAGE_GROWTH = 4
 
 
 def lean(obj: Object) -> Object:
@@ -36,6 +37,8 @@ class Reflector:
     """
 
     page = 500
+    """The size of a list's first page. The pages of a long list grow to `MAX_PAGE_GROWTH` times
+    that size, so that the list finishes while a watch can still start at its revision."""
     idle_s = 90.0
     """Reopen a watch after this long without events or bookmarks: its server may be frozen."""
 
@@ -98,9 +101,9 @@ class Reflector:
     async def _list(self) -> None:
         self.relists += 1
         items: list[Any] = []
-        token = ""
+        token, largest = "", self.page * MAX_PAGE_GROWTH
         while True:
-            page = await self._page(token)
+            page = await self._page(token, min(max(self.page, len(items) // 2), largest))
             items += map(self._reduce, page["items"])
             token = page["metadata"].get("continue") or ""
             if not token:
@@ -108,11 +111,11 @@ class Reflector:
         self._replace(items)
         self._version = page["metadata"]["resourceVersion"]
 
-    async def _page(self, token: str) -> Object:
+    async def _page(self, token: str, limit: int) -> Object:
         return await self._client.list(
             self._resource,
             self._namespace,
-            limit=self.page,
+            limit=limit,
             continue_=token,
             **self._selectors,
         )

@@ -14,7 +14,7 @@ from sortedcontainers import SortedDict
 from cluster.machinery import keys, status
 from cluster.machinery.resources import Resource
 from cluster.storage import views
-from cluster.storage.entry import Change, Entry, FieldsOf, read
+from cluster.storage.entry import Change, Entry, Fields, FieldsOf, read
 from cluster.storage.feed import Follower
 from cluster.storage.selection import Selection
 from cluster.storage.stored_form import AS_SERVED
@@ -25,6 +25,7 @@ OBJECTS_PER_CHANGE = 4
 """A large resource keeps one change per this many objects, because its lists take longer. A client
 can only start to watch if the window still has the changes since the start of its list."""
 SHARED_BATCHES = 32
+SHARED_LABEL_SETS, SHARED_LABELS_MAX = 256, 32
 LAST = "\U0010ffff"
 
 
@@ -57,6 +58,7 @@ class ResourceCache:
         self._watchers: dict[Watcher, None] = {}
         self._selections: WeakValueDictionary[Selection, Selection] = WeakValueDictionary()
         self._batches: dict[tuple[int, int, int], tuple[Selection, Batch, int]] = {}
+        self._label_sets: dict[tuple[tuple[str, str], ...], Fields] = {}
         self.first_sequence = self.end_sequence = 0
         self.floor = 0
         self.changed_revision = 0
@@ -148,7 +150,17 @@ class ResourceCache:
 
     def shown(self, key: str, data: bytes, revision: int) -> Entry:
         """Build an entry from bytes that are already in this cache's version."""
-        return read(key, data, revision, self._fields_of)
+        entry = read(key, data, revision, self._fields_of)
+        entry.labels = self._shared(entry.labels)
+        return entry
+
+    def _shared(self, labels: Fields) -> Fields:
+        """Return the equal labels of a recent entry, which saves memory and selector matches."""
+        if len(labels) > SHARED_LABELS_MAX:
+            return labels
+        if len(self._label_sets) >= SHARED_LABEL_SETS:
+            self._label_sets.clear()
+        return self._label_sets.setdefault(tuple(labels.items()), labels)
 
     def get(self, key: str) -> Entry | None:
         entry: Entry | None = self._entries.get(key)

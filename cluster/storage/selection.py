@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from cluster.machinery.selectors import FieldSelector, LabelSelector, Requirement
-from cluster.storage.entry import Change, Entry, EventType
+from cluster.storage.entry import Change, Entry, EventType, Fields
 
 INLINE_LABELS_MAX = 32
 
@@ -65,6 +65,8 @@ class Selection:
     _required: frozenset[str] = field(init=False, compare=False, repr=False)
     _by_label: dict[str, _Constraint] = field(init=False, compare=False, repr=False)
     _by_field: dict[str, _Constraint] = field(init=False, compare=False, repr=False)
+    _last: list[tuple[Fields | None, bool]] = field(init=False, compare=False, repr=False)
+    """The labels that were matched last, with the result. Similar entries share their labels."""
 
     def __post_init__(self) -> None:
         labels = () if self.labels is None else self.labels.requirements
@@ -75,6 +77,7 @@ class Selection:
         object.__setattr__(self, "_required", required)
         object.__setattr__(self, "_by_label", _merged(labels))
         object.__setattr__(self, "_by_field", _merged(on_fields))
+        object.__setattr__(self, "_last", [(None, False)])
 
     @property
     def is_costly(self) -> bool:
@@ -87,13 +90,17 @@ class Selection:
                 return False
         if self.labels is None:
             return True
-        keys = entry.labels.keys()
-        if self.labels.nothing or not keys >= self._required:
+        labels, result = self._last[0]
+        if labels is not entry.labels:
+            result = not self.labels.nothing and self._accepts(entry.labels)
+            self._last[0] = entry.labels, result
+        return result
+
+    def _accepts(self, labels: Fields) -> bool:
+        keys = labels.keys()
+        if not keys >= self._required:
             return False
-        for key in keys & self._by_label.keys():
-            if not self._by_label[key].accepts(entry.labels[key]):
-                return False
-        return True
+        return all(self._by_label[key].accepts(labels[key]) for key in keys & self._by_label.keys())
 
     def chosen(self, changes: Iterable[Change]) -> list[tuple[EventType, Change]]:
         """Return the changes that affect the selection, each with its event type."""

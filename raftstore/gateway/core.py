@@ -43,7 +43,7 @@ LEADER_TIMEOUT_S = 2.0
 LEADERLESS_S = 2.0
 """After this time without a leader, streams that require one are closed."""
 APPLY_S, APPLY_POLL_S = 1.0, 0.001
-"""How long the response to a write waits for the local member to apply it, and the poll interval."""
+"""How long a write waits for the local member to apply it, and the interval between checks."""
 BY_CERTIFICATE = -1
 _TOKEN = (Kind.AUTH_STATE, "token", "")
 T = TypeVar("T")

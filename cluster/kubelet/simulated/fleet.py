@@ -14,6 +14,7 @@ from actors.tasks import Tasks
 from cluster.client import Client, ClientConfig, Informer
 from cluster.kubelet.serving.authorization import DelegatedAuthorization
 from cluster.kubelet.serving.server import anybody
+from cluster.kubelet.simulated import heartbeats, pods
 from cluster.kubelet.simulated.behaviour import Rule
 from cluster.kubelet.simulated.heartbeats import Heartbeats, Periods
 from cluster.kubelet.simulated.nodes import FLEET
@@ -62,7 +63,8 @@ class Fleet:
     async def start(self, seams: Seams, config: Config) -> None:
         settings = read(FleetSettings, config)
         self._name = settings.name
-        client, beating = (self._client(seams, settings.client) for _ in range(2))
+        client = self._client(seams, settings.client, pods.CONCURRENT)
+        beating = self._client(seams, settings.client, heartbeats.CONCURRENT)
         self._nodes = Informer(
             client, "nodes", label_selector=f"{FLEET}={self._name}", compact=True
         )
@@ -85,8 +87,9 @@ class Fleet:
         self._stops.append(self._tasks.stop)
         self._tasks.run("fleet", self._begin(), self._name)
 
-    def _client(self, seams: Seams, servers: Config) -> Client:
-        client = Client(ClientConfig.from_dict(servers), seams, f"fleet/{self._name}")
+    def _client(self, seams: Seams, servers: Config, concurrency: int) -> Client:
+        config = ClientConfig.from_dict(servers)
+        client = Client(config, seams, f"fleet/{self._name}", requests_at_once=concurrency)
         self._stops.append(client.close)
         return client
 

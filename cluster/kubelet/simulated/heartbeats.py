@@ -14,7 +14,8 @@ from cluster.machinery.meta import Object
 from cluster.machinery.status import ApiError
 
 LEASES, LEASE_NAMESPACE = "leases.coordination.k8s.io", "kube-node-lease"
-CONCURRENT = 24
+CONCURRENT = 128
+"""Enough for 250 renewals per second while an overloaded API server takes 0.5 s to respond."""
 LIMIT = 1_000_000
 RENEWALS_PER_S = 200.0
 _NO_RANGE = "container runtime network not ready: the Node has no spec.podCIDR"
@@ -33,6 +34,8 @@ class _Beat:
     status_due_s: float = 0.0
     version: str = ""
     ready: bool = False
+    checked: tuple[str, str] | None = None
+    """The resource version and problem for which the Node's status was last found correct."""
 
 
 @dataclass(frozen=True)
@@ -115,9 +118,12 @@ class Heartbeats:
         problem = node.problem or ("" if found["spec"].get("podCIDR") else _NO_RANGE)
         if boots_in_s > 0:
             problem = problem or "the node boots"
-        reported = nodes.status(found, node.own, problem, *self._address, now_s)
-        seen = beat.version != found["metadata"]["resourceVersion"]
         due = beat.status_due_s <= self._clock.now()
+        state = found["metadata"]["resourceVersion"], problem
+        if not due and beat.checked == state:
+            return boots_in_s if boots_in_s > 0 else None
+        reported = nodes.status(found, node.own, problem, *self._address, now_s)
+        seen = beat.version != state[0]
         if due or (seen and nodes.differs(found, reported)):
             await self._client.patch(
                 "nodes",
@@ -129,6 +135,8 @@ class Heartbeats:
             beat.version = found["metadata"]["resourceVersion"]
             beat.status_due_s = self._next_s(self._periods.status_s)
             beat.ready = not problem and dict(node.own.conditions).get("Ready", "True") == "True"
+        elif seen:
+            beat.checked = state
         return boots_in_s if boots_in_s > 0 else None
 
     def _next_s(self, period_s: float) -> float:

@@ -27,7 +27,7 @@ from cluster.machinery.status import ApiError
 
 Rules = Callable[[], tuple[Rule, ...]]
 
-CONCURRENT = 24
+CONCURRENT = 48
 LIMIT = 1_000_000
 
 
